@@ -18,6 +18,8 @@ from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.masking.presets import DEFAULT_RULES
 from brokers.messages.content.reading import MASK, Content
 from brokers.messages.groups.details import extract_failure_details
+from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from tests.messages.content.samples import (
     PRESET_RULES,
@@ -119,6 +121,40 @@ def test_serialized_object_that_declares_the_wrong_charset_is_hidden() -> None:
     content_type = "application/x-java-serialized-object; charset=utf-8"
     message = build_sample_message('{"pwd": "Zébulon77"}'.encode("latin-1"), content_type=content_type)
     assert build_content_reader(*DEFAULT_RULES).read(message).export().body == MASK.encode()
+
+
+def as_byte_array(data: bytes) -> dict[str, object]:
+    return field_to_json(Field("x", data))
+
+
+@pytest.mark.parametrize("secret", ["password=Grün-Sekret1", "Zoë paid with 4111 1111 1111 1111".replace(" ", "\xa0")])
+def test_secrets_in_an_undeclared_charset_are_masked_in_every_part(secret: str) -> None:
+    data = secret.encode("cp1252")
+    embedded = base64.b64encode(b'{"note": "%b"}' % data).decode()
+    reader = build_content_reader(*DEFAULT_RULES)
+    for body in (data, gzip.compress(data)):
+        for properties in ({}, {"content_type": "application/x-www-form-urlencoded"}):
+            assert reader.read(build_sample_message(body, **properties)).export().body == MASK.encode()
+    assert mask_json({"field": embedded}, *DEFAULT_RULES) == {"field": base64.b64encode(MASK.encode()).decode()}
+    for header in (data, b"\xac\xed\0" + b"password=Sekret1111"):
+        content = reader.read(build_sample_message("{}", {"x-exception-message": as_byte_array(header)}))
+        assert content.masked_value_count == 1
+        assert MASK.encode() in content.export().properties
+        assert b"1111" not in content.export().properties
+        assert b"Sekret" not in content.export().properties
+
+
+def test_binary_header_that_repeats_a_secret_is_masked() -> None:
+    header = as_byte_array("Rejected Zébulon77".encode("cp1252"))
+    message = build_sample_message('{"pwd": "Zébulon77"}', {"x-error": header})
+    assert b"bulon" not in build_content_reader(*DEFAULT_RULES).read(message).export().properties
+
+
+def test_harmless_data_in_an_undeclared_charset_keeps_its_bytes() -> None:
+    data = "Zoë ordered 3 crêpes".encode("cp1252")
+    message = build_sample_message(data, {"note": as_byte_array(data)})
+    content = build_content_reader(*DEFAULT_RULES).read(message)
+    assert (content.masked_value_count, content.export().body) == (0, data)
 
 
 def test_utf8_that_is_labeled_utf16_is_hidden() -> None:

@@ -129,7 +129,11 @@ def is_plain_text(data: bytes) -> bool:
         data.decode()
     except UnicodeDecodeError:
         return False
-    return len(data.translate(None, _CONTROLS)) == len(data)
+    return not has_control_characters(data)
+
+
+def has_control_characters(data: bytes) -> bool:
+    return len(data.translate(None, _CONTROLS)) != len(data)
 
 
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\r\f\x1b"))

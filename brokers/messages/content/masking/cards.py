@@ -55,7 +55,7 @@ class CardContext:
             return True
         if _Label.ID in labels:
             return False
-        digits = number.replace(" ", "").replace("-", "")
+        digits = "".join(filter(str.isdigit, number))
         # A card with 19 digits can be told from a snowflake only by its groups.
         return _NETWORK.fullmatch(digits if digits == number else digits[:16]) is not None
 

@@ -6,7 +6,7 @@ import base64
 import re
 from typing import Final
 
-from brokers.messages.content.decoding.body import Body, BodyForm, decode_body
+from brokers.messages.content.decoding.body import Body, BodyForm, decode_body, is_json_or_xml
 from brokers.messages.content.decoding.compression import decompress_body
 from brokers.messages.content.decoding.selection import BodyHints, Decoders
 from brokers.messages.content.decoding.values import MAX_BYTES, is_plain_text
@@ -32,7 +32,8 @@ def decode_base64(text: str, *, allow_binary: bool = False) -> bytes | None:
         data = base64.b64decode(text)
     except ValueError:
         return None
-    return data if allow_binary or data.startswith(_COMPRESSED) or is_plain_text(data) else None
+    is_readable = data.startswith(_COMPRESSED) or is_plain_text(data) or is_json_or_xml(data)
+    return data if allow_binary or is_readable else None
 
 
 def decode_quoted_base64(text: str) -> bytes:

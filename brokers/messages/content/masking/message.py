@@ -8,8 +8,21 @@ from typing import Any, Final
 
 from brokers.messages.content.decoding.body import Body, BodyForm
 from brokers.messages.content.decoding.compression import decompress
-from brokers.messages.content.decoding.values import MAX_BYTES, UnknownField, encode_json, is_plain_text, to_json_value
-from brokers.messages.content.masking.coverage import has_duplicate_keys, list_possible_texts, must_hide_body
+from brokers.messages.content.decoding.values import (
+    MAX_BYTES,
+    UnknownField,
+    encode_json,
+    has_control_characters,
+    is_plain_text,
+    to_json_value,
+)
+from brokers.messages.content.masking.coverage import (
+    has_duplicate_keys,
+    list_possible_texts,
+    list_readable_texts,
+    must_hide_body,
+    replace_readable_texts,
+)
 from brokers.messages.content.masking.pairs import SplitObject
 from brokers.messages.content.masking.rules import MASK, Path, Rules
 from brokers.messages.content.masking.text import TooComplexError
@@ -29,10 +42,9 @@ _HISTORY_FIELDS: Final = frozenset({b"queue", b"reason", b"exchange", b"count", 
 # A value at the end of a truncated body may be too short for its pattern to match.
 _TRUNCATION_MARGIN: Final = 1024
 _PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:\\(?!";).|[^\\]++)*+)', re.DOTALL)
-# ASCII or UTF-16 text inside a binary body. Shorter runs of these bytes occur by chance.
-_READABLE_TEXT: Final = re.compile(rb"[ -~\r\n]{13,}|(?:[ -~\r\n]\0){13,}+")
 _MAX_DECOMPRESSED: Final = 32 << 20
 _BINARY: Final = "The body is hidden because masking rules can't be applied to data that Warren can't decode."
+_UNKNOWN_CHARSET: Final = "The body is hidden because it has a value to mask, and its charset is unknown."
 _UNNAMED: Final = "Numbered fields are masked because their names are unknown. An administrator can upload the schema."
 _TOO_COMPLEX: Final = "The body and headers are hidden because the message has too many values to mask."
 
@@ -106,20 +118,12 @@ def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, 
 
 def _get_body_value(body: Body, rules: Rules) -> Any:
     if body.unverified:
-        return list_possible_texts(body) + _list_readable_texts(body.unverified)
+        return list_possible_texts(body) + list_readable_texts(body.unverified)
     if body.is_structured or must_hide_body(body, rules):
         return body.value
     if body.form is BodyForm.TEXT:
         return body.data.decode()
-    return _list_readable_texts(body.data)
-
-
-def _list_readable_texts(data: bytes) -> list[str]:
-    return [text.decode(_get_encoding(text)) for text in _READABLE_TEXT.findall(data)]
-
-
-def _get_encoding(text: bytes) -> str:
-    return "utf-8" if text[-1] else "utf-16-le"
+    return list_readable_texts(body.data)
 
 
 def _build_masked_body(body: Body, value: Any, rules: Rules, original: bytes) -> Body:
@@ -133,9 +137,12 @@ def _build_masked_body(body: Body, value: Any, rules: Rules, original: bytes) ->
         return _build_structured_body(body, value, rules)
     if body.form is BodyForm.TEXT:
         data = value.encode()
+    elif has_control_characters(body.data):
+        data = replace_readable_texts(body.data, value)
+    elif value == list_readable_texts(body.data):
+        data = body.data
     else:
-        texts = iter(value)
-        data = _READABLE_TEXT.sub(lambda match: next(texts).encode(_get_encoding(match[0])), body.data)
+        return Body(BodyForm.HIDDEN, compression=body.compression, remark=_UNKNOWN_CHARSET)
     if data == body.data and not (body.truncated and _must_hide_rest(body, original, rules)):
         return body
     if body.truncated:
@@ -155,7 +162,7 @@ def _must_hide_rest(body: Body, original: bytes, rules: Rules) -> bool:
         return True
     chunks = (data[at - _TRUNCATION_MARGIN : at + MAX_BYTES] for at in range(MAX_BYTES, len(data), MAX_BYTES))
     if body.form is not BodyForm.TEXT:
-        chunks = ("\n".join(_list_readable_texts(chunk)).encode() for chunk in chunks)
+        chunks = ("\n".join(list_readable_texts(chunk)).encode() for chunk in chunks)
     return any(has_sensitive_text(chunk, rules) for chunk in chunks)
 
 

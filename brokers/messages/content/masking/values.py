@@ -22,7 +22,12 @@ from brokers.messages.content.decoding.values import (
     encode_json,
 )
 from brokers.messages.content.masking.cards import CardContext
-from brokers.messages.content.masking.coverage import has_duplicate_keys, list_possible_texts, must_hide_body
+from brokers.messages.content.masking.coverage import (
+    has_duplicate_keys,
+    list_possible_texts,
+    list_readable_texts,
+    must_hide_body,
+)
 from brokers.messages.content.masking.detectors import DETECTORS
 from brokers.messages.content.masking.embedded import (
     QUOTED_BASE64,
@@ -71,6 +76,10 @@ class _Base64Field:
     original: str
     value: Any
     is_changed: bool
+
+
+class _ReadableTexts(list[str]):
+    """The texts in a binary field. If one of them is masked, the whole field is."""
 
 
 class ValueMasker:
@@ -198,7 +207,11 @@ class ValueMasker:
             self._texts |= dict.fromkeys(list_possible_texts(body))
             return MASK, 1
         if body is None or not (body.is_structured or body.form is BodyForm.TEXT):
-            return None
+            if self._rules.hides_unreadable:
+                return None
+            texts = _ReadableTexts(list_readable_texts(data if body is None else body.data))
+            self._texts |= dict.fromkeys(texts)
+            return texts, 0
         before = self.count
         self._parts.append(body.value)
         self._embedding_depth += 1
@@ -280,6 +293,9 @@ class ValueMasker:
         value = self._replace_strings_with_masked_versions(field.value, masked)
         if not field.is_changed and self.count == before:
             return field.original
+        if isinstance(field.value, _ReadableTexts):
+            self.count = before + 1
+            return MASK
         return base64.b64encode(value.encode() if isinstance(value, str) else encode_json(value)).decode()
 
     def _replace_strings_with_masked_versions(self, value: Any, masked: dict[str, tuple[str, int]]) -> Any:
