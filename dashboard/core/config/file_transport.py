@@ -9,6 +9,7 @@ documents for transports to implement.
 from __future__ import annotations
 
 import os
+import threading
 import time
 import uuid
 from contextlib import suppress
@@ -16,11 +17,20 @@ from pathlib import Path
 from queue import Empty
 from typing import Any
 
+from celery.signals import worker_shutting_down
 from kombu.exceptions import ChannelError
 from kombu.transport import filesystem
 from kombu.utils.json import dumps, loads
 
 from brokers.core import clock
+
+_stopping = threading.Event()
+
+
+@worker_shutting_down.connect
+def _stop_waiting(**_: object) -> None:
+    """Otherwise, an idle worker waits for up to four more seconds, and is killed before it has cleaned up."""
+    _stopping.set()
 
 
 class Channel(filesystem.Channel):
@@ -63,6 +73,8 @@ class Transport(filesystem.Transport):
         client: Any = self.client
         folder, began = client.transport_options["data_folder_in"], clock.monotonic()
         while timeout and clock.monotonic() - began < timeout and not _list_files(folder):
+            if _stopping.is_set():
+                raise TimeoutError
             clock.sleep(self.polling_interval or 0.1)
         super().drain_events(connection, timeout and max(0, timeout - (clock.monotonic() - began)))
 
