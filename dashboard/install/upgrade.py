@@ -56,7 +56,7 @@ def guard_upgrade(say: Say, *, wait_s: float = 0) -> Iterator[None]:
     """Run the block, which migrates, once the other version has stopped. Raises StillRunningError after `wait_s`."""
     _wait_until_stopped(say, wait_s)
     with _keep_sqlite_copy(say) if connection.vendor == "sqlite" else nullcontext():
-        say("Migrating the database. This can take a few minutes.")
+        say("Migrating the database. This can take a few minutes. If it is interrupted, start this version again.")
         yield
 
 
@@ -70,8 +70,8 @@ def _wait_until_stopped(say: Say, wait_s: float) -> None:
     tables = connection.introspection.table_names()
     has_reports = ProcessKeys._meta.db_table in tables
     deadline = clock.monotonic() + wait_s
-    if wait_s and has_reports and ProcessKeys.objects.exists():
-        say("Waiting for the previous version's processes to stop.")
+    if has_reports and ProcessKeys.objects.exists():
+        say("Waiting for the previous version's processes to stop. Making sure of that takes up to 25 seconds.")
     while running := (has_reports and _find_process()) or _find_running_work(tables):
         if clock.monotonic() >= deadline:
             raise StillRunningError(

@@ -92,7 +92,7 @@ def require_matching_database() -> None:
     if list_unapplied_migrations():
         raise CommandError(
             f"Warren's tables are missing or out of date in {_describe_database()}. "
-            f"Run `{COMMAND} migrate`, or start Warren with "
+            f"Run `{COMMAND} prepare`, or start Warren with "
             f"`{COMMAND} up`. Also check that WARREN_DATA_DIR is Warren's data folder."
         )
 

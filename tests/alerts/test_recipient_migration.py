@@ -64,7 +64,9 @@ def store_failed_deliveries(apps) -> None:
         channels = apps.get_model("alerts", "Channel").objects.filter(name=name)
         channels.update(failing_since_ms=NOW)
         failed = channels.get().notifications.create(key=name, kind=kind, outcome="given_up", message={}, created_ms=0)
-        apps.get_model("alerts", "Attempt").objects.create(notification=failed, at_ms=NOW, took_ms=1, error="HTTP 410")
+        apps.get_model("alerts", "Attempt").objects.create(
+            notification_id=failed.pk, at_ms=NOW, took_ms=1, error="HTTP 410"
+        )
 
 
 def migrate_alerts_to(name: str):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sqlite3
+from contextlib import closing
+
 import pytest
 
 from tests.install.backup.commands import make_key
@@ -20,8 +23,11 @@ def test_old_formats_are_converted(database_url, tmp_path) -> None:
     empty.manage("user", "add", "someone", "--role", "viewer")
     empty.manage("backup", str(backup := tmp_path / "needs-no-key"))
 
-    def read_database() -> bytes:
-        return installation.export_database() if database_url else (tmp_path / "data/warren.sqlite3").read_bytes()
+    def read_database() -> bytes | list[str]:
+        if database_url:
+            return installation.export_database()
+        with closing(sqlite3.connect(tmp_path / "data/warren.sqlite3")) as database:
+            return list(database.iterdump())
 
     before = read_database()
     (tmp_path / "data/secret-keys").write_text(make_key())

@@ -100,6 +100,13 @@ def test_prepare_refuses_while_1_0_polls(old: Program) -> None:
     assert "is still running: the polling of broker 1" in output
 
 
+def test_old_version_refuses_a_database_whose_conversion_has_begun(old: Program) -> None:
+    old.server.stop()
+    separate_processes.manage(old.server.environment, "migrate", "alerts", "0023")
+    with pytest.raises(AssertionError, match="This version of Warren can't use"):
+        old.server.manage("prepare", seconds=TIMEOUT_S)
+
+
 def start_slow_replay(old: Program) -> int:
     old.dead_letter(COUNT)
     queue = {"vhost": old.vhost, "queue": "orders.dlq"}

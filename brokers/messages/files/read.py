@@ -112,7 +112,8 @@ def _read_json_messages(stream: io.BufferedReader[Any]) -> Iterator[FileMessage]
             yield entry
 
 
-def _read_zip(archive: zipfile.ZipFile, max_bytes: int | None) -> Iterator[FileMessage]:
+def _list_zip_names(archive: zipfile.ZipFile, max_bytes: int | None) -> set[str]:
+    """Return the names of the files to read. Raises FileError if the archive can't be used."""
     members = [
         member
         for member in archive.infolist()
@@ -126,6 +127,13 @@ def _read_zip(archive: zipfile.ZipFile, max_bytes: int | None) -> Iterator[FileM
     names = {member.filename for member in members}
     if len(names) < len(members):
         raise FileError("The ZIP file contains several files with the same name.")
+    if "[Content_Types].xml" in names:
+        raise FileError("This is an Excel or Word file. Save the messages as JSON lines.")
+    return names
+
+
+def _read_zip(archive: zipfile.ZipFile, max_bytes: int | None) -> Iterator[FileMessage]:
+    names = _list_zip_names(archive, max_bytes)
     has_metadata = any(name.endswith(_DUMP_QUEUE_METADATA) for name in names)
     has_body_files = any(name.endswith(".dat") for name in names)
     for name in sorted(names, key=_pad_numbers):

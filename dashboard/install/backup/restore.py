@@ -201,7 +201,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
         raise BackupError(f"Invalid database URL: {error}. Percent-encode any special characters.") from error
     with prevent_warren_from_starting(), open_temporary_connection(_ALIAS, target_settings) as target:
         if list_unapplied_migrations():
-            raise BackupError("The current database has an older schema. Run `migrate` first, or start Warren once.")
+            raise BackupError("The current database has an older schema. Run `prepare` first, or start Warren once.")
         if list_unknown_migrations():
             raise BackupError("The current database is from a newer version of Warren. Move it with that version.")
         verify_data_is_readable()

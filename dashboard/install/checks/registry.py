@@ -110,7 +110,7 @@ CHECKS = (
         Stage.ALL,
         needs=("database", "version"),
         is_transient=True,
-        public=("All migrations are applied.", f"Migrations are missing. Run `{COMMAND} migrate`."),
+        public=("All migrations are applied.", f"Migrations are missing. Run `{COMMAND} prepare`."),
     ),
     Check("keys", "dashboard.install.checks.key_check.check_key_matches_database", _SETUP, needs=_TABLES),
     Check(

@@ -100,6 +100,7 @@ def test_file_that_is_cut_off_anywhere_is_refused() -> None:
         ("┌───┐\n│ payload_bytes │".encode(), "Line 1: This is a table"),
         (build_zip({"a.json": "{}\n1"}), "a.json: Line 2: A message must be a JSON object"),
         (build_zip({"a.dat": "x"}), "a.dat: The matching file 'a.json' is missing"),
+        (build_zip({"[Content_Types].xml": "<Types/>"}), "This is an Excel or Word file"),
         (build_zip({"msg-0": "", "msg-1": "", "msg-0-headers+properties.json": "{}"}), "msg-1: The matching file"),
     ],
 )

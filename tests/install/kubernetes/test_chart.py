@@ -187,6 +187,7 @@ def test_invalid_values_are_rejected(tools: Tools) -> None:
         ({"replicas": 2}, "replicas"),
         ({"commonLabels": {"app.kubernetes.io/name": "x"}}, "Remove it from commonLabels"),
         ({"podLabels": {"app.kubernetes.io/name": "x"}}, "Remove it from podLabels"),
+        ({"podLabels": {"app.kubernetes.io/component": "x"}}, "Remove it from podLabels"),
         ({"url": "http://10.0.0.5:8080", "ingress": {"enabled": True}}, "Use a host name in url"),
         ({"url": "warren.example.org"}, "/url"),
         ({"url": "https://tools.example.org/.warren"}, "/url"),

@@ -86,7 +86,7 @@ WARNING: image.repository is not set. Pods start only on nodes that already have
 {{- end -}}
 {{- end -}}
 {{- range $name, $_ := .Values.podLabels -}}
-{{- if regexMatch "^app.kubernetes.io/(name|instance)$" $name -}}
+{{- if regexMatch "^app.kubernetes.io/(name|instance|component)$" $name -}}
 {{- fail (printf "The chart selects pods by the label %s. Remove it from podLabels." $name) -}}
 {{- end -}}
 {{- end -}}
