@@ -106,7 +106,6 @@ class _User:
         )
         self._wait(response.headers["Location"], "done")
         archived = time.perf_counter() - began
-        # In 1.1, the first of these requests starts the scan.
         scan = self._wait(self._scan, "ready")["scan"]
         times = _Times(archived, time.perf_counter() - began, self._read_cpu() - cpu)
         self._total += count

@@ -139,7 +139,7 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
 
     row = _get_or_add_broker(broker)
 
-    # Older versions can't keep the key or undo copies, and ignore these fields.
+    # A baseline ignores the fields that it lacks.
     target = msgspec.convert({"kind": "queue", "queue": "back", "keep_routing_key": setup.keep_routing_key}, Target)
     after_confirm_s = 0.0
 
@@ -217,7 +217,6 @@ def _time_on_filled_queue(
         bodies = made.generate_bodies(setup.count, _SIZE, copies=0)
         if setup.filtered:
             bodies[::2] = [b"chosen" + body for body in bodies[::2]]
-        # Up to 1.2, a filtered replay is fastest if its messages have IDs.
         made.expire_into_dead_letter_queue(broker, vhost, bodies, has_ids=setup.filtered)
         if prepare:
             prepare(vhost)

@@ -1,6 +1,7 @@
 """In-process caches with one entry per broker, which can be evicted when the broker is removed.
 
 Define each cache at module level. If a cache has a factory function, its entries are created on first access.
+Entries hold state such as open connections, so they must not expire by size or age, as those of a library's cache do.
 """
 
 from __future__ import annotations

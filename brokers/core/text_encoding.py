@@ -127,7 +127,7 @@ def _explain_syntax_error(text: str, error: json.JSONDecodeError) -> tuple[int, 
     """Return the position and cause of a syntax error.
 
     Python's message is used, except where it hides the cause. It is "Expecting property name enclosed in double quotes"
-    for a comment, a typographic quote, a no-break space and, before 3.13, a trailing comma.
+    for a comment, a typographic quote and a no-break space.
     """
     before = text[: error.pos].rstrip()
     found = text[error.pos : error.pos + 1]
@@ -137,8 +137,6 @@ def _explain_syntax_error(text: str, error: json.JSONDecodeError) -> tuple[int, 
         return len(before), "unexpected end (a closing bracket is missing, or the text is cut off)"
     if error.msg.startswith("Illegal trailing comma"):
         return error.pos, "trailing comma"
-    if found in "}]" and before.endswith(","):
-        return len(before) - 1, "trailing comma"
     if text.startswith(("//", "/*", "#"), error.pos):
         return error.pos, "comments are not allowed"
     if text.startswith("```", error.pos):

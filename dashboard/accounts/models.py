@@ -321,6 +321,6 @@ class AuditChange(models.Model):
     after = models.JSONField(null=True)
 
     class Meta:
-        # The released table and its migrations belong to this app.
+        # The table and its migrations belong to this app.
         app_label = "audit_log"
         ordering: ClassVar[list[str]] = ["id"]

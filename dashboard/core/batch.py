@@ -1,7 +1,8 @@
 """Shares query results between live pages that are updated at the same time, such as after a poll.
 
 To share a query's result, run the query through `run_query_once_per_batch`. Results are shared only between users with
-the same permissions and time zone. Nothing is shared between page or API requests.
+the same permissions and time zone. Nothing is shared between page or API requests. A library's cache
+with a TTL could give a page the result from before the poll that is updating it.
 """
 
 from __future__ import annotations

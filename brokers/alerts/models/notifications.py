@@ -1,4 +1,4 @@
-"""The tables of `brokers.notifications`, which keep their released app label. Times are Unix milliseconds."""
+"""The tables of `brokers.notifications`, which belong to this app. Times are Unix milliseconds."""
 
 from __future__ import annotations
 

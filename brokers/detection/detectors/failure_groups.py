@@ -80,7 +80,7 @@ def _clear_outdated_states(scope: Q, now_ms: int) -> None:
         group=OuterRef("pk"), kind__in=[*moves, GroupEvent.Kind.DELETED], at_ms__gte=OuterRef("state_ms")
     )
     last_removal = Coalesce(Subquery(removals.order_by("-at_ms", "-pk").values("kind")[:1]), Value(""))
-    # An upgrade that splits a group hasn't removed its messages.
+    # A new grouping version that splits a group hasn't removed its messages.
     alike = {f"group__{name}": OuterRef(name) for name in ("broker", "vhost", "queue", "title")}
     successors = ScanGroup.objects.filter(**alike, scan__in=get_usable_scans(), count__gt=0)
     was_split = Q(Exists(successors), grouping_version__lt=VERSION)

@@ -76,6 +76,6 @@ def _correct_question(row: Expectation, finding: Finding) -> None:
 
 
 def _load_reported_keys(broker: Broker) -> set[str]:
-    """Return the problems that are already open, for example since before an upgrade. They stay problems."""
+    """Return the problems that are already open. They stay problems."""
     reported = Occurrence.objects.filter(broker=broker, ended_ms=None, severity__in=_NOTIFYING)
     return set(reported.exclude(source=Source.ALERT).values_list("key", flat=True))

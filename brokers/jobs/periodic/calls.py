@@ -1,6 +1,7 @@
 """Tracks the tasks and parts that this process is running, and decides whether another can start.
 
-Python can't stop a thread. A hung call therefore keeps its thread, and later runs work around that call.
+Python can't stop a thread. A hung call therefore keeps its thread, and later runs work around that call. Celery's
+prefork pool could kill it, but needs a process for each concurrent task, and polls would lose their caches.
 """
 
 from __future__ import annotations

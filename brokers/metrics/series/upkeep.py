@@ -87,7 +87,7 @@ def iter_time_windows_ready_to_store(
     """Yield the (start, end) of each finished time window that still needs to be stored, oldest first.
 
     `level` is the resolution to store. Only windows that have input data, according to the time ranges in `sources`,
-    are considered. If part of a window is already stored, which can happen after an upgrade, only the rest is yielded.
+    are considered. If part of a window is already stored, only the rest is yielded.
     """
     length = level.window_ms
     # Maps each window's start to the end of its finer data.

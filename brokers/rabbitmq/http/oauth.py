@@ -1,4 +1,8 @@
-"""Implements the OAuth 2 client credentials grant (RFC 6749, section 4.4) and reads JWT expiry times."""
+"""Implements the OAuth 2 client credentials grant (RFC 6749, section 4.4) and reads JWT expiry times.
+
+Authlib's session sends the secret in only one way, so users would have to know which one their provider accepts. See
+`test_client_secret_is_posted_if_basic_auth_is_refused`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Caches an access token and renews it before it expires."""
+"""Caches an access token and renews it before it expires.
+
+Authlib's session renews inside a request, so a provider's outage would fail polls while the token is still valid. See
+`test_cached_token_is_used_while_the_provider_is_down`.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Locates each metric's lines in a Prometheus response with an exponential search.
 
-A metric's lines are normally consecutive, so only a few positions need checking. On a 12 MB response, this is ten times
-faster than searching the whole text for each name.
+A metric's lines are normally consecutive, so only a few positions need checking. Searching the whole text for each name
+makes parsing a 12 MB response two to four times slower.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 Consecutive scrapes usually return the same lines in the same order, with few changed values. The parser finds those
 values by comparing the new response with the previous one, byte by byte. If anything else has changed, it parses the
 whole response again.
+
+In the benchmark `poll_cpu`, this cuts a poll's CPU time by 25 to 50% if 1% of 10,000 queues change, and saves nothing
+if half of them do.
 """
 
 from __future__ import annotations

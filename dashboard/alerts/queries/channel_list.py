@@ -28,7 +28,6 @@ class ChannelRow:
     icon: str
     says: str
     waiting: int
-    # Also true for a channel that stands in for a missing fallback channel.
     is_unused: bool
 
     @property

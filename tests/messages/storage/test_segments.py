@@ -1,4 +1,4 @@
-"""Erasure, merging, missing keys, and what older releases can see."""
+"""Erasure, merging and missing keys."""
 
 from __future__ import annotations
 
