@@ -4,8 +4,6 @@ Without arguments, runs charts, pages, history and polling, which takes about an
 RabbitMQ version. Ratio tables are also written to benchmarks/results/latest.json.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

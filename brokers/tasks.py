@@ -1,7 +1,5 @@
 """The Celery tasks that join polling, detection, problem tracking and notifications."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from brokers.core import clock

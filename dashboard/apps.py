@@ -1,7 +1,5 @@
 """Django app configuration for the dashboard's template tags and management commands."""
 
-from __future__ import annotations
-
 import importlib
 from functools import partial
 from typing import TYPE_CHECKING

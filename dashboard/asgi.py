@@ -1,7 +1,5 @@
 """The ASGI application, which serves pages and the API over HTTP, and live updates over a WebSocket."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -7,8 +7,6 @@ clock, which can be set back.
 The beat process never imports the task modules (see `dashboard.install.supervisor.beat_loader`).
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

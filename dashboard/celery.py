@@ -3,8 +3,6 @@
 Tasks are queued in Redis if WARREN_REDIS_URL is set. Otherwise, they are queued as files in the data folder.
 """
 
-from __future__ import annotations
-
 import os
 import warnings
 from typing import Any

@@ -1,7 +1,5 @@
 """The command-line entry point, for the installed `warren` command and for `manage.py`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Regenerates the manual's reference pages: `python -m dashboard.reference`."""
 
-from __future__ import annotations
-
 import os
 from tempfile import TemporaryDirectory
 

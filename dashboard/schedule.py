@@ -3,8 +3,6 @@
 Hourly cleanups and tasks that wait for other systems use the jobs queue, so that they never delay a poll.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from brokers.jobs import QUEUE

@@ -1,7 +1,5 @@
 """Warren's settings. Everything that differs between installations comes from WARREN_* in the environment."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re

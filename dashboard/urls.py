@@ -1,7 +1,5 @@
 """The root URL configuration."""
 
-from __future__ import annotations
-
 from django.urls import URLPattern, URLResolver, include, path
 
 from dashboard.access import urls as access

@@ -1,7 +1,5 @@
 """Downloads conda-forge's SQLite library for the image: `python fetch_sqlite.py FOLDER`."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import shutil

@@ -6,8 +6,6 @@ old, so that the charts show both the deploy and the rollback. Install Roboto (D
 pages use a fallback font.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Shared fixtures: real brokers, a running Warren server, and a browser that fails on any page error."""
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -4,8 +4,6 @@ Tests ignore the environment's WARREN_* variables and never write to the checkou
 is set, they run on that server instead, in a database that they create and drop.
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 import os

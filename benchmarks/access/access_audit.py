@@ -3,8 +3,6 @@
 Uses a temporary database and a simulated broker, and prints a table. Every user has permissions in every vhost.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import statistics

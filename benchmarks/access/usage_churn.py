@@ -5,8 +5,6 @@ every tenth declares a uniquely named queue. The baseline is the same churn with
 Waiting for the queue to expire takes another ten minutes.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import socket

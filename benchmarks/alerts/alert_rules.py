@@ -4,8 +4,6 @@ Uses a temporary database and prints a table. Times are CPU time on one core. Th
 seconds for the last 48 hours (the raw retention), and one per minute before that.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import statistics

@@ -1,7 +1,5 @@
 """Simulated queues, minute by minute: daily and weekly cycles, batch jobs, deploys and planted outages."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from zoneinfo import ZoneInfo

@@ -4,8 +4,6 @@ Stores simulated traffic as rollups, and evaluates the rules with Warren's backt
 evaluation. The first week only provides history.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections import Counter
 

@@ -4,8 +4,6 @@ Warren's time is that of `warren definitions import` without starting Python: re
 the undo log and the check.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import json

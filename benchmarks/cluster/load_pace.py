@@ -5,8 +5,6 @@ and automatic acknowledgments. On a quiet machine, a client that uses much less 
 core" is the received rate divided by the client's CPU share, which estimates the client's maximum rate.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import time

@@ -5,8 +5,6 @@ between its runs shows the noise. A round includes the client's own work, so its
 too.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import secrets

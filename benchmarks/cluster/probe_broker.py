@@ -1,7 +1,5 @@
 """Provides a vhost for the flow probe and load test benchmarks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -3,8 +3,6 @@
 Each make target runs in a fresh copy of the last commit, with empty package caches. Install the system packages first.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

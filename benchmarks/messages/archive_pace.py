@@ -5,8 +5,6 @@ The time runs from the click until the archive's scan has every message. Ten mor
 cost in an archive of that size. The baseline runs only the first size.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from contextlib import ExitStack, closing

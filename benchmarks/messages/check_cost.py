@@ -1,7 +1,5 @@
 """The broker CPU time of the checks that keep reads harmless, on a node with the production profile and 1 GB."""
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Callable

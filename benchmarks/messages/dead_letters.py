@@ -1,7 +1,5 @@
 """Fills queues with dead letters for benchmarks."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Iterable

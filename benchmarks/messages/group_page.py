@@ -4,8 +4,6 @@ Fills a queue on a real broker with 8 kinds of failures, scans it with masking r
 through Django's full middleware stack.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import time

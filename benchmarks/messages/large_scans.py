@@ -6,8 +6,6 @@ archive, and finds and replays its newest message. Memory is the peak growth of 
 128 MiB of the database file that SQLite maps (anonymous PSS).
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -4,8 +4,6 @@ The broker has the production profile, and tracing is on throughout. A consumer 
 shows the tap, masked.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

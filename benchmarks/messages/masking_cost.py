@@ -4,8 +4,6 @@ Each message is a JSON order of about 1 kB with a message ID. Every tenth has a 
 replayed through an exchange, with undo copies. The result is the process's CPU time, as the median of alternating runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -3,8 +3,6 @@
 Requires RabbitMQ 4.3. The versions take turns on the same default quorum queue.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import time

@@ -10,8 +10,6 @@ Runs alternate, and the median of each is reported. With `--latency`, the benchm
 messages start to arrive while their queue is growing. With `--scan`, it measures how long grouping the messages takes.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import threading

@@ -3,8 +3,6 @@
 Measures while Warren only polls, and then while a user opens the main pages. Each value is the median of one minute.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import time

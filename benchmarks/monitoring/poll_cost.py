@@ -5,8 +5,6 @@ and then with a backlog in every tenth queue. The broker's own CPU use varies mo
 version's requests are counted, and the cost of each request is measured afterward.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import threading

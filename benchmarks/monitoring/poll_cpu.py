@@ -4,8 +4,6 @@ A simulated broker has 10,000 queues, of which 1%, 10% or 50% change between pol
 each poll. Each measured poll reads the depths of all queues, and no definitions.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

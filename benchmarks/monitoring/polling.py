@@ -6,8 +6,6 @@ It also repeats each kind of request that Warren made. Finally, Warren and Prome
 sample, CPU per scrape and memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -1,7 +1,5 @@
 """Records Warren's requests to a broker, and measures the broker's CPU cost for each kind of request."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import threading

@@ -4,8 +4,6 @@ Prints the broker's CPU time above idle and the size of the response, with and w
 local and otherwise unused. Takes about five minutes.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import time

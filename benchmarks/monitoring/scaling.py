@@ -6,8 +6,6 @@ Runs Warren on simulated brokers, with 10,000 and then 100,000 queues on one bro
 Then it stores a day of history for 10,000 and 100,000 objects, without a broker and as fast as possible.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sqlite3

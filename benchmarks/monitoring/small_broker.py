@@ -4,8 +4,6 @@ CPU time and memory are those of Warren's processes, without a PostgreSQL server
 background work. A page is the first response after a click on a queue, and each request opens a different queue.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Sequence

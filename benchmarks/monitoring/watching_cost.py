@@ -5,8 +5,6 @@ sorted by ready messages, is left open for a while. Both measure the broker proc
 must be local and otherwise unused.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from contextlib import nullcontext

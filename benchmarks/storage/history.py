@@ -1,7 +1,5 @@
 """Compares history read times and bytes per sample with Prometheus, on the same synthetic data."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import tempfile

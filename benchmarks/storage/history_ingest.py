@@ -1,7 +1,5 @@
 """Stores simulated polls as the worker would, with compaction, rollups and retention, and measures the cost."""
 
-from __future__ import annotations
-
 import resource
 import time
 from collections.abc import Iterator

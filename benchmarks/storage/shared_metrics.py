@@ -3,8 +3,6 @@
 Each read has its own data set, because a month of raw polls for 10,000 queues would take too long to generate.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import time

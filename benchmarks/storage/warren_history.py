@@ -1,7 +1,5 @@
 """Warren's side of the history comparison. Each command runs in its own process, because it sets up Django."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

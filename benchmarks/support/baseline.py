@@ -1,7 +1,5 @@
 """Runs a benchmark on another version of Warren, to compare both in one run."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

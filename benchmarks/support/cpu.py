@@ -1,7 +1,5 @@
 """Reads the CPU time and memory of processes, which don't depend on the machine's other load."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

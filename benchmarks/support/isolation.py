@@ -1,7 +1,5 @@
 """Isolates a benchmark with its own folder, environment and brokers."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator

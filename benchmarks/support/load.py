@@ -1,7 +1,5 @@
 """Creates many queues and realistic traffic on a broker, for benchmarks."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Runs Prometheus from Debian's package, unpacked into a folder without installing it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

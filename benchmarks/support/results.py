@@ -1,7 +1,5 @@
 """Formats benchmark results as a table, and saves them to results/latest.json."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, fields

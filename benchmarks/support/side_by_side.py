@@ -1,7 +1,5 @@
 """Runs Warren, and optionally a baseline version, on one dedicated broker with many queues and some traffic."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Simulated brokers with traffic, served by a separate process so that they don't compete for the benchmark's GIL."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

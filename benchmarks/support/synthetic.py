@@ -1,7 +1,5 @@
 """Generates snapshots of many queues with realistic mixed traffic, without a broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

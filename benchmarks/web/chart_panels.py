@@ -4,8 +4,6 @@ Runs in one process on generated history, without a broker. Measures opening the
 live updates of ten minutes. Rankings run in a background thread, whose time is reported separately.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime as dt
 import statistics

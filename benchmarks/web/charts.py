@@ -3,8 +3,6 @@
 The baseline draws one series. The page, charts.html, loads only the modules that Warren's pages use.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import http.server

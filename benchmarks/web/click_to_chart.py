@@ -5,8 +5,6 @@ the queue list for 5 seconds, and then opens a different queue with every click.
 down. The pointer either jumps to the link, or rests on it for 200 ms first, which lets Warren prefetch the page.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import time

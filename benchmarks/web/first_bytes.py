@@ -5,8 +5,6 @@ that outlast short-lived caches. With --against, that version monitors the same 
 both versions alternately.
 """
 
-from __future__ import annotations
-
 import argparse
 import html
 import re

@@ -1,7 +1,5 @@
 """Compares the time to list many queues through Warren's gateway and directly from the broker."""
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import time

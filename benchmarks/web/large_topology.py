@@ -3,8 +3,6 @@
 Starts its own RabbitMQ.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

@@ -9,8 +9,6 @@ too. A skipped snapshot arrives with the viewer's next update. The version of --
 broker.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import html

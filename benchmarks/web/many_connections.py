@@ -3,8 +3,6 @@
 The broker must be local and otherwise unused. The broker and this process each need a file descriptor per connection.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import time

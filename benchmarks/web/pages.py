@@ -4,8 +4,6 @@ With --against, the baseline is that version instead. Both monitor the same brok
 alternately.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sqlite3

@@ -1,7 +1,5 @@
 """Stores access findings that a user has accepted, with the reason and the expiry date."""
 
-from __future__ import annotations
-
 from typing import ClassVar, Final
 
 from django.db import models

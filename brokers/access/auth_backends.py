@@ -1,7 +1,5 @@
 """Finds the external auth backends of a broker, whose decisions Warren can't query."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.metrics.series.metrics import Kind

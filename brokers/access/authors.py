@@ -1,7 +1,5 @@
 """Uses broker events to find out who changed users or permissions outside Warren."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from brokers.access.models import AccessChange

@@ -3,8 +3,6 @@
 The check is skipped if the last one was too recent, to keep the load on the broker low.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Loads permissions from a running broker."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, ResponseError

@@ -1,7 +1,5 @@
 """Rebuilds the permissions that were in effect since a client connected, from the permission history."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

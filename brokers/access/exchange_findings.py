@@ -1,7 +1,5 @@
 """Finds the users who can delete exchanges that only other applications use."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import cache, partial

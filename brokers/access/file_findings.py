@@ -1,7 +1,5 @@
 """Checks a definitions file for import errors, plain-text passwords and other mistakes."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Records the history of a broker's users, vhosts, permissions and limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs long access plans as background jobs and triggers change detection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

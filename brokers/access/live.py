@@ -4,8 +4,6 @@ RabbitMQ checks permissions when a client connects or subscribes, and a busy cha
 therefore keeps its access after a revocation, until its connection closes. Whatever can't be ruled out is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads a broker's connections and consumers, and compares them with its permissions."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Passwords and password hashes are never stored.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

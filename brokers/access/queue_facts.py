@@ -1,7 +1,5 @@
 """Loads what Warren knows about a broker's queues beyond the definitions export."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Finds the users who can read, purge or delete queues that are not their own."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence, Set
 from functools import cache, lru_cache

@@ -1,7 +1,5 @@
 """Represents a broker's users, vhosts, permissions and limits as comparable key-value records."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Any, NamedTuple

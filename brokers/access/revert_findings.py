@@ -1,7 +1,5 @@
 """Finds the changes made in Warren that something else has reverted, such as an operator or a definitions import."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Fetches the current users, vhosts, permissions and limits from a running broker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 

@@ -1,7 +1,5 @@
 """The hourly Celery task that deletes expired access data."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db.models import Q

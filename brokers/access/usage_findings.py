@@ -1,7 +1,5 @@
 """Finds unused permissions, shared accounts and unsafe fixes, based on how clients use the broker."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

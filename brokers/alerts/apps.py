@@ -1,7 +1,5 @@
 """Django app configuration for brokers.alerts."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from django.apps import AppConfig

@@ -1,7 +1,5 @@
 """Replays stored history through the live evaluation logic to show when a rule would have fired."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

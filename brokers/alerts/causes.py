@@ -1,7 +1,5 @@
 """Defines which faults can explain which problems. Incidents and the suppression of notifications both use this."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 This module runs inside Celery beat, so it keeps its imports to a minimum.
 """
 
-from __future__ import annotations
-
 from brokers.core.due_queries import build_due_query
 from brokers.polling.models import PollState
 

@@ -1,7 +1,5 @@
 """Links each alert to its entry on the Problems page."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from brokers.alerts.models import Alert, Rule

@@ -1,7 +1,5 @@
 """Silences, which mute the matching problems for a limited time, or at set hours every week."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Celery tasks that evaluate alert rules for unresponsive brokers and delete old alerts."""
 
-from __future__ import annotations
-
 from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient, Silence
 from brokers.core import clock

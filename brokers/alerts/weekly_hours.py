@@ -1,7 +1,5 @@
 """The hours of a silence that repeats every week."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Decides which queues and streams are unavailable without a node."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

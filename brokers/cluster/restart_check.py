@@ -1,7 +1,5 @@
 """Decides whether each node is safe to restart. It queries the broker, because the last poll may predate a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

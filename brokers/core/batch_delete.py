@@ -1,7 +1,5 @@
 """Deletes rows in small batches, so that the database's write lock is never held for long."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db.models import QuerySet

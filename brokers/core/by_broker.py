@@ -4,8 +4,6 @@ Define each cache at module level. If a cache has a factory function, its entrie
 Entries hold state such as open connections, so they must not expire by size or age, as those of a library's cache do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 _all: list[BrokerCache[object]] = []

@@ -4,8 +4,6 @@ All code reads the time and sleeps through this module, so that a test can advan
 exceptions are `asyncio.sleep`, and timers such as `time.perf_counter` that measure what something really cost.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import time
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """Tells Warren's database from a copy of it. A stored ID can't, because it would be copied too."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from django.db import connection

@@ -4,8 +4,6 @@ msgspec resolves a class's fields on first use. If two threads do this at once, 
 segmentation fault (seen with 0.22 when workers started on a busy machine).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import msgspec

@@ -1,7 +1,5 @@
 """Detects errors caused by a full disk."""
 
-from __future__ import annotations
-
 import errno
 import sqlite3
 

@@ -1,7 +1,5 @@
 """Runs the plain SQL queries that look for due work. Building one with the ORM costs more than running all of them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from django.db import connection

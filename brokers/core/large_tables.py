@@ -1,7 +1,5 @@
 """Query helpers for tables that grow with history. `python -m benchmarks aged` finds the queries that need them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from itertools import dropwhile
 from typing import Any

@@ -5,8 +5,6 @@ the expiry time. Every change to a lease is a conditional UPDATE, so two process
 A second lease on the same row uses these column names with a `prefix`.
 """
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Removes or replaces NUL characters, which RabbitMQ allows in names but PostgreSQL rejects, even in a query."""
 
-from __future__ import annotations
-
 from typing import Final
 
 VISIBLE_NUL: Final = "\N{SYMBOL FOR NULL}"

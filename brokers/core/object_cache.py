@@ -4,8 +4,6 @@ They must be large enough for the largest broker. On a small one, temporary queu
 they are emptied regularly. For 10,000 queues, one pass through a `cachetools.TTLCache` takes 18 ms of CPU, not 1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The severity of findings, alerts, broker events, permission issues and the warnings of a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 

@@ -4,8 +4,6 @@ UTF-8, UTF-16 and UTF-32 are supported, with or without a byte order mark (BOM).
 messages give the line, column and cause, but never quote a value, because files can contain passwords.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import math

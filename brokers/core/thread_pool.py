@@ -4,8 +4,6 @@
 burst on 12 threads, polls of 30 queues left it with 15 MB and 12 connections, and this pool with 2 MB and one.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable

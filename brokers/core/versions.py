@@ -10,8 +10,6 @@ new rows are never stored under an old version, or combined with another cache's
 Permissions and masking rules are never cached.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

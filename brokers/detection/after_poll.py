@@ -1,7 +1,5 @@
 """Runs the detectors that read a broker's latest poll."""
 
-from __future__ import annotations
-
 from functools import partial
 from operator import attrgetter
 

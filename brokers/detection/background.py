@@ -1,7 +1,5 @@
 """Schedules the detectors that query a broker."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.detection.detector import Detector, Result, Schedule
 from brokers.detection.registry import list_detectors

@@ -1,7 +1,5 @@
 """What a detector is, what it gets and what it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto

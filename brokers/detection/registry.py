@@ -1,7 +1,5 @@
 """The list of detectors: every module or package in `detectors/` defines one as `DETECTOR`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Follows a vhost's bindings and alternate exchanges, in either direction."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

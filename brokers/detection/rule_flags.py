@@ -1,7 +1,5 @@
 """Computes the alert metrics that stand for a problem, such as a network partition."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

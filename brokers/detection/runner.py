@@ -1,7 +1,5 @@
 """Runs detectors and stores their results. Safe to run in several processes at once."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

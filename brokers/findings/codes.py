@@ -1,7 +1,5 @@
 """The codes of the health problems that other modules refer to."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -1,7 +1,5 @@
 """Reads what the detectors last found on a broker. Badges, problems and notifications all start here."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Finds what happened to an object whose problem or alert ended without evidence of a recovery."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence

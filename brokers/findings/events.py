@@ -1,7 +1,5 @@
 """An event, such as a deletion, can't recover. Acknowledging it closes it."""
 
-from __future__ import annotations
-
 from django.db.models import F, Value
 from django.db.models.functions import Concat
 

@@ -3,8 +3,6 @@
 For example, a health check and an alert about the same problem are shown as one problem.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import NamedTuple

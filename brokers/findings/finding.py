@@ -1,7 +1,5 @@
 """What a detector reports. One finding decides the badge, the problem and the notification."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.core.severity import Severity

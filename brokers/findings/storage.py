@@ -1,7 +1,5 @@
 """Encodes a detector's findings for the database. Each process decodes a revision once."""
 
-from __future__ import annotations
-
 import secrets
 import zlib
 

@@ -1,7 +1,5 @@
 """Reads system problems, which are Warren's own faults."""
 
-from __future__ import annotations
-
 from brokers.findings.models import SystemProblem
 
 

@@ -1,7 +1,5 @@
 """Finds the jobs that are waiting for a worker."""
 
-from __future__ import annotations
-
 from brokers.core.due_queries import build_due_query
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import LEASE_MS

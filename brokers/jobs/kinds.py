@@ -1,7 +1,5 @@
 """The registry of job kinds. Each app registers its kinds in `AppConfig.ready()`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 

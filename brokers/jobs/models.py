@@ -1,7 +1,5 @@
 """Models for background jobs, their attachments and the time when a worker last checked for jobs."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

@@ -1,7 +1,5 @@
 """The interface that a job's run function uses to save progress and to check for stop requests."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Creates, pauses, resumes and cancels jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Limits how many jobs a worker runs at once, so that no job waits for a different kind of work."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable
 from dataclasses import dataclass, field

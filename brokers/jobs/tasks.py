@@ -4,8 +4,6 @@ A task does not run a job itself. It finds waiting jobs in the database, starts 
 a long job never blocks the Celery queue.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from celery.signals import worker_shutdown, worker_shutting_down

@@ -3,8 +3,6 @@
 The job's `parts_token` parameter has the token. The upload is deleted when the job ends.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Claims jobs and runs each one in its own thread."""
 
-from __future__ import annotations
-
 import logging
 import threading
 

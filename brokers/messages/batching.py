@@ -1,7 +1,5 @@
 """Splits messages into batches that fit in memory, whatever their number and size."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Compresses and encrypts message content with a data key, which is itself encrypted with the installation's key."""
 
-from __future__ import annotations
-
 import os
 from functools import lru_cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Exceptions for operations that read or move messages."""
 
-from __future__ import annotations
-
 
 class MessagesError(Exception):
     """A message operation failed. `detail` is the error message, and `remedy` is an optional fix."""

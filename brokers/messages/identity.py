@@ -4,8 +4,6 @@ RabbitMQ doesn't assign IDs to messages, so Warren hashes the whole message inst
 because it changes on redelivery. Two identical messages have the same digest.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from brokers.rabbitmq.amqp.channel import Delivery

@@ -1,7 +1,5 @@
 """Registers the replay and scan jobs. Their code is imported lazily to keep startup fast."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.jobs import kinds

@@ -1,7 +1,5 @@
 """The periodic cleanup of scans."""
 
-from __future__ import annotations
-
 from brokers.messages.scans import job as scans
 from brokers.messages.scans.archive import verify_archive_scans
 

@@ -1,7 +1,5 @@
 """Reads queue metrics so that they include collected messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

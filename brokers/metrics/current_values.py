@@ -3,8 +3,6 @@
 Derived metrics are computed once per snapshot and then cached.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -4,8 +4,6 @@ In every array, NaN means unknown and the last axis is time. A ratio over severa
 dividing their totals, never by averaging their ratios.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

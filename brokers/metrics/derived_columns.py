@@ -1,7 +1,5 @@
 """Adds consumer lag, consumer states and failure states to a snapshot before it is stored."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Defines the metrics that are computed from stored metrics and rates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

@@ -1,8 +1,6 @@
 """Generate docs/reference/metrics.md for `make reference`."""
 
 # ruff: noqa: E501  # lines of a Markdown page
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from brokers.metrics.definition import Form, MetricAggregation, MetricDefinition

@@ -1,7 +1,5 @@
 """Classifies queues by their definitions, for example as streams or dead-letter queues."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ Derived metrics are computed after their inputs are aggregated. For example, a r
 day's totals.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ It covers stored gauges, counters and states, rates, and derived metrics. docs/r
 it.
 """
 
-from __future__ import annotations
-
 from brokers.metrics.definition import COUNTER_SOURCE, Form, MetricAggregation, MetricDefinition
 from brokers.metrics.derived_metrics import DERIVED
 from brokers.metrics.series.metrics import METRICS, RATES, Kind, Metric, MetricType

@@ -5,8 +5,6 @@ stored history, so all web processes agree on it. Reading a week of 10,000 queue
 that to a background thread.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Hashable

@@ -1,7 +1,5 @@
 """Identifies streams, which have no backlog because reading doesn't remove messages."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field

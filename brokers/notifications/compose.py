@@ -3,8 +3,6 @@
 Safe to run in several processes at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -3,8 +3,6 @@
 If a worker dies during a delivery, its lease expires and the notification is resent with the same idempotency key.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import uuid

@@ -3,8 +3,6 @@
 The Celery beat process runs them every second. This module imports little, to keep that process light.
 """
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.db.models import Exists, OuterRef, Q, QuerySet
 

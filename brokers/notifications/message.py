@@ -1,7 +1,5 @@
 """The content of a notification, as stored and as passed to every channel type."""
 
-from __future__ import annotations
-
 import msgspec
 
 # The most objects listed in a machine-readable payload. Text notifications list ten.

@@ -1,7 +1,5 @@
 """Queues notifications, in the same transaction that marks their recipients, so that none is lost or sent twice."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 

@@ -3,8 +3,6 @@
 Otherwise, the incidents that they opened in external services would stay open forever.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The periodic tasks that other tasks also start early. `dashboard.schedule` lists them with the rest."""
 
-from __future__ import annotations
-
 from brokers.jobs import QUEUE
 from brokers.jobs.periodic.task import PeriodicTask
 

@@ -1,7 +1,5 @@
 """The Celery task that creates notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from brokers.jobs.periodic.runner import run_task

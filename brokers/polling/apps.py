@@ -1,7 +1,5 @@
 """Django app configuration for brokers.polling."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.apps import AppConfig

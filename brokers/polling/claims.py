@@ -6,8 +6,6 @@ Metrics are polled every few seconds, and definitions much less often. The two t
 claimed separately.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

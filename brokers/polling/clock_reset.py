@@ -1,7 +1,5 @@
 """Suspends polling after the system clock is set back, because history must be stored in time order."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from brokers.metrics.series import upkeep

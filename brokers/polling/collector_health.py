@@ -1,7 +1,5 @@
 """Polling statistics for the collector health page."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.polling.models import PollState

@@ -6,8 +6,6 @@ check, because a shared status couldn't be written to a full disk.
 If the database is on a separate server, its free space is unknown, so Warren can only report writes that fail.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import threading

@@ -4,8 +4,6 @@ Usually no broker is due, so this plain SQL query avoids the cost of building th
 `brokers.polling.claims`. The check may return false positives but never false negatives.
 """
 
-from __future__ import annotations
-
 from brokers.core.due_queries import has_rows
 from brokers.polling.claims import NEVER_MS
 from brokers.polling.models import PollState

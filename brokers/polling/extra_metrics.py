@@ -1,7 +1,5 @@
 """Lets higher layers add their own metrics to a poll's snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache

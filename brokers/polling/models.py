@@ -1,7 +1,5 @@
 """Models for each broker's polling state and status events."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

@@ -1,7 +1,5 @@
 """Stores a poll's outcome (snapshot, poll state and events) in one transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum

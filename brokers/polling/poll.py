@@ -1,7 +1,5 @@
 """Runs one poll of one broker."""
 
-from __future__ import annotations
-
 import logging
 import time
 from functools import cache

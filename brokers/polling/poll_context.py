@@ -1,7 +1,5 @@
 """The state shared by the steps of one poll."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Provides the earlier snapshots that a poll builds on, from memory or from the database."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Derives a broker's polling status from its poll results and the current time."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 

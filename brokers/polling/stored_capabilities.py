@@ -1,7 +1,5 @@
 """Loads what polling has learned about a broker's version and metrics."""
 
-from __future__ import annotations
-
 from brokers.polling.fetching.capability_cache import CachedCapabilities, decode_capabilities
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker

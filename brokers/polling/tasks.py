@@ -3,8 +3,6 @@
 Celery beat runs the `dispatch` task, which queries the database for polls that are due.
 """
 
-from __future__ import annotations
-
 import logging
 
 from celery import current_app

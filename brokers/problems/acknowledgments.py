@@ -1,7 +1,5 @@
 """Stores acknowledgments, extends them to the symptoms that join an incident, and ends them on further loss."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

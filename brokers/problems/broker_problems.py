@@ -1,7 +1,5 @@
 """Lists the open problems of brokers from stored findings, alerts and occurrences. This runs no detector."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Records what ended the problems that didn't recover."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Groups problems with one evident cause into incidents: an outage, a stopped application or a failing queue."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property

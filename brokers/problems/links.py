@@ -1,7 +1,5 @@
 """Builds the URLs of problem pages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from django.urls import reverse

@@ -1,7 +1,5 @@
 """Merges a fault's findings, alerts and stored occurrence into one problem."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from brokers.alerts.models import Silence

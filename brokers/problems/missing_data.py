@@ -3,8 +3,6 @@
 This is judged whenever problems are read, because a worker that has stopped or can't write stores no finding.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.core.severity import Severity

@@ -1,7 +1,5 @@
 """Lists the texts that a notification can do without, and builds them so that none can hold it back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """A problem: a finding and the alerts about the same fault, with their stored occurrence."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

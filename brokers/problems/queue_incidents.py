@@ -1,7 +1,5 @@
 """Joins the symptoms of one failing queue: its own problems, its failure groups and its dead letters."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Reacts to scans and to the results of replays."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads a broker's findings, alerts and stored problems, limited to what a reader asks for and may see."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache

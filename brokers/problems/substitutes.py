@@ -1,7 +1,5 @@
 """Builds the findings that a reader gets instead of others, depending on the brokers and vhosts that they can see."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec

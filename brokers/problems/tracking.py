@@ -1,7 +1,5 @@
 """Records when problems start and end. Safe to run concurrently."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from functools import cached_property, partial

@@ -1,7 +1,5 @@
 """Builds a problem's title and detail text, and the name and URL of the affected object."""
 
-from __future__ import annotations
-
 import math
 import re
 from functools import partial

@@ -1,7 +1,5 @@
 """Derives a broker's capabilities from its version, listeners and settings."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """A broker's URLs and credentials, parsed and validated from user input."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from dataclasses import dataclass, replace

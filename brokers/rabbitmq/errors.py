@@ -1,7 +1,5 @@
 """Exceptions for failed broker requests, each with an error code, a message and a suggested fix."""
 
-from __future__ import annotations
-
 import html
 import re
 import shlex

@@ -3,8 +3,6 @@
 The instructions depend on the broker, because users of a hosted broker can't run rabbitmqctl.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from enum import Enum, auto

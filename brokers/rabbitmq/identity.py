@@ -1,7 +1,5 @@
 """Identifies RabbitMQ nodes, and checks whether two nodes could be in the same cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

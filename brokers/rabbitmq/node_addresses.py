@@ -1,7 +1,5 @@
 """Works out the likely URLs of each cluster node from the listeners in `GET /api/overview`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Masks and restores the passwords in URIs, such as those of shovels and federation upstreams."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Parses RabbitMQ and Erlang versions."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

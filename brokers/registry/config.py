@@ -3,8 +3,6 @@
 The setting is a JSON list with one entry per broker. An entry can refer to files that contain its secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, fields

@@ -1,7 +1,5 @@
 """Provides each broker's pooled HTTP clients and its AMQP address."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Encrypts broker credentials at rest with the installation's keys, and decrypts them for requests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, fields
 from typing import Annotated

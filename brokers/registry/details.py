@@ -3,8 +3,6 @@
 They are stored as JSON in BrokerObject.detail and contain no metrics.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Models for the brokers that Warren monitors and the objects found on them."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 from urllib.parse import urlsplit
 

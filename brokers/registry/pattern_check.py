@@ -1,7 +1,5 @@
 """Lists what a selection matches, and finds the broker, vhost or name pattern that matches nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 

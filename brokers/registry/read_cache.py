@@ -6,8 +6,6 @@ All users share each entry, so cache the broker's full response and filter it by
 state after a change. See `test_result_loaded_before_invalidation_is_discarded`.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Hashable

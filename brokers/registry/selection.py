@@ -3,8 +3,6 @@
 A selection knows nothing about brokers, vhosts or permissions. Callers narrow it to what the user may see.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

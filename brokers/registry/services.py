@@ -1,7 +1,5 @@
 """Adds, edits, pauses and removes brokers. Callers are responsible for checking permissions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext

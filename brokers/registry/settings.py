@@ -5,8 +5,6 @@ input on the settings page. To pass the setting to the HTTP client, also add a f
 `rabbitmq.endpoint.Endpoint`.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, fields
 from typing import Annotated, Any
 

@@ -3,8 +3,6 @@
 In the code and the database, such an ID is called `slot`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache

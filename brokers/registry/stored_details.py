@@ -1,7 +1,5 @@
 """Reads what the last poll stored about some queues, without loading a snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from brokers.registry.details import QueueDetail, decode_queue_detail

@@ -3,8 +3,6 @@
 In doubt, a queue is lasting, because the deletion of a temporary queue is never reported on its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

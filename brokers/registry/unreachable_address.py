@@ -1,7 +1,5 @@
 """Tracks when a broker's configured management URL is unreachable, and which node is used instead."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.registry.models import Broker

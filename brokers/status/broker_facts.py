@@ -1,7 +1,5 @@
 """The current state of a broker: how polling is going, and what the last poll found."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import ClassVar

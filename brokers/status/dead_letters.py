@@ -1,7 +1,5 @@
 """Summarizes the size and growth of a broker's dead-letter queues."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

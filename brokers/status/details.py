@@ -3,8 +3,6 @@
 Queues with identical definitions share one cached result.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Detects when two of Warren's brokers point to the same RabbitMQ cluster, to avoid counting its metrics twice."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

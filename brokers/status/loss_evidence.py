@@ -9,8 +9,6 @@ Around a failover, a queue's depth can be stale, doubled, zero or absent. A loss
 Any other backlog that is still missing once the cluster is healthy is reported only as missing.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

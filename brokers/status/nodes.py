@@ -1,7 +1,5 @@
 """Computes each node's resource usage and checks whether queue leaders are spread evenly across nodes."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Reports how messages recently left individual queues, and where the failed ones went."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, fields

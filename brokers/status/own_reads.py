@@ -1,7 +1,5 @@
 """Finds queues that look stalled only because Warren itself is reading their messages."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.messages.models import QueueHold

@@ -1,7 +1,5 @@
 """Determines a queue's length limit and overflow behavior."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Names the steps that analyze a snapshot. One that raises or hangs costs only its own results."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -1,7 +1,5 @@
 """The lag of each consumer of a stream, or of all partitions of a super stream."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Lists the consumers that hold messages without acking them."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.metrics.exits.failure_state import FailureState

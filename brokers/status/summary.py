@@ -4,8 +4,6 @@ Each process caches one result per snapshot and shares it between all users. `da
 filters the result by each user's permissions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 

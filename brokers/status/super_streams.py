@@ -1,7 +1,5 @@
 """Combines the metrics of a super stream's partitions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The Django app for teams."""
 
-from __future__ import annotations
-
 import importlib
 from typing import Any
 

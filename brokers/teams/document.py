@@ -1,7 +1,5 @@
 """The schema that validates teams from YAML files, the API and forms."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Annotated, Any, Self

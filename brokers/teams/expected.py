@@ -1,7 +1,5 @@
 """The schema of the faults that a team expects."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Annotated, Literal, Self

@@ -1,7 +1,5 @@
 """Models for teams, their members and per-queue profiles. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any, ClassVar
 

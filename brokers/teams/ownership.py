@@ -1,7 +1,5 @@
 """Looks up the owner, runbook and description of queues without a database query for each queue."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial

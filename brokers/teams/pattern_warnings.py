@@ -1,7 +1,5 @@
 """Warns about a team's patterns that match nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 

@@ -1,7 +1,5 @@
 """Matches queues against the patterns of all teams. The most specific pattern wins."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Chooses the channels that are notified about a problem, initially and on escalation."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Validates and saves teams and queue profiles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from django.contrib.auth import get_user_model

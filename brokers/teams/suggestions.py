@@ -1,7 +1,5 @@
 """Suggests an owner for a queue based on the clients that consume from it."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

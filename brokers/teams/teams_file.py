@@ -1,7 +1,5 @@
 """Imports and exports teams as YAML files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

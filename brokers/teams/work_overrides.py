@@ -1,7 +1,5 @@
 """Resolves the work patterns in teams and queue profiles to queues, for polls and pages to use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

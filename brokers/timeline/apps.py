@@ -1,7 +1,5 @@
 """The timeline's Django app."""
 
-from __future__ import annotations
-
 import importlib
 from typing import Any
 

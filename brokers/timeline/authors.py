@@ -1,7 +1,5 @@
 """Attributes timeline changes to RabbitMQ users, using data from the event listener."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds what changed between two states of a broker."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Adds purges, and the messages that were deleted with a queue or vhost, to the timeline."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from django.db import transaction

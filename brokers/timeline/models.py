@@ -1,7 +1,5 @@
 """The timeline's tables. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

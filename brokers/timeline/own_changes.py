@@ -1,7 +1,5 @@
 """Identifies the changes that Warren made itself, so that they aren't reported as external changes."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Detects and stores changes in a broker's definitions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any, Final

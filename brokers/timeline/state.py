@@ -1,7 +1,5 @@
 """Extracts the parts of a broker's definitions that the timeline tracks for changes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The timeline's hourly cleanup."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core import clock

@@ -1,7 +1,5 @@
 """Counts declared and deleted temporary queues by family, instead of recording each as a change."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core.clock import DAY_MS

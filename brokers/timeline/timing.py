@@ -3,8 +3,6 @@
 The estimate uses the queue's metrics, because they are polled more often than the broker's definitions.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

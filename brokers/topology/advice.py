@@ -1,7 +1,5 @@
 """Finds configuration problems in a vhost's queues, exchanges and policies."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass

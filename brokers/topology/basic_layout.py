@@ -4,8 +4,6 @@ fast-sugiyama has no wheels for Alpine or RHEL 8, so Warren couldn't be installe
 between 25% fewer and 4% more edge crossings, and took up to 12 times as long.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from graphlib import TopologicalSorter

@@ -1,7 +1,5 @@
 """Predicts a vhost's topology after a series of operations, and finds the dead-letter routes that they remove."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ The exchanges that a client publishes to are known only if the broker has `manag
 3.10 to 4.3).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Takes nightly backups of each broker's definitions, storing a new one only if something changed."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

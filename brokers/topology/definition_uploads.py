@@ -1,7 +1,5 @@
 """Stores uploaded definitions until they are imported. They are encrypted because they contain passwords."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from typing import Any, Final

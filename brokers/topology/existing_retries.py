@@ -1,7 +1,5 @@
 """Detects the retry setups in a vhost, so that each can be drawn as a single node."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Set
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds a graph of a vhost's exchanges and queues and the routes between them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

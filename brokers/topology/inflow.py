@@ -1,7 +1,5 @@
 """Finds the ways in which messages can reach a queue, through bindings or by dead-lettering."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter

@@ -1,7 +1,5 @@
 """Works out which queues a message would reach, and where it would go from there if dead-lettered."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum

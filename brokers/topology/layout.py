@@ -1,7 +1,5 @@
 """Lays out a directed graph in columns from left to right, with few edge crossings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Advice based on a broker's current activity. Unknown (NaN or missing) metrics never trigger advice."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

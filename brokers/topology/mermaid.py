@@ -1,7 +1,5 @@
 """Exports a topology graph as a Mermaid diagram, which GitHub, GitLab and many wikis can render."""
 
-from __future__ import annotations
-
 from brokers.topology.graph import Graph, Kind, Node, Way
 
 _ARROWS = {

@@ -1,7 +1,5 @@
 """Finds the bindings that a message almost matched, and explains why they didn't match."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Models for definitions backups and uploads. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import ClassVar
 

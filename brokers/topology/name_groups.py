@@ -1,7 +1,5 @@
 """Groups names by common prefix, so that many objects fit in a diagram."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds a policy that applies to a single queue."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Any

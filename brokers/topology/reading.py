@@ -1,7 +1,5 @@
 """Fetches and caches the topology of a vhost."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field

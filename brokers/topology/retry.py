@@ -17,8 +17,6 @@ Version differences:
 - Since RabbitMQ 4.3, a quorum queue can delay messages itself, so a policy can replace the delay queues.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final

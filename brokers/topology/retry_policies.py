@@ -1,7 +1,5 @@
 """Fits a retry setup in with a vhost's policies: builds its own policy, and checks the limits that others impose."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Any, Final

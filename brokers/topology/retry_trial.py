@@ -3,8 +3,6 @@
 Using a copy ensures that no real consumer receives the test message.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Iterator

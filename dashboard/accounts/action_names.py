@@ -1,7 +1,5 @@
 """Matches audit log entries under all of an action's names. Stored entries are never rewritten."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db.models import Q

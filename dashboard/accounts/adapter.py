@@ -1,7 +1,5 @@
 """Warren's account adapter for django-allauth, which handles every local sign-in."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from allauth.account.adapter import DefaultAccountAdapter

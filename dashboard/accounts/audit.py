@@ -9,8 +9,6 @@ The pages, the API and the command line all use `act`:
 A long action continues in a job, with `done.hand_over_to_background_job(job)`. The job closes its entry.
 """
 
-from __future__ import annotations
-
 import getpass
 import logging
 import re

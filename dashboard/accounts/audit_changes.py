@@ -1,7 +1,5 @@
 """Compares an object's fields before and after an audited action."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

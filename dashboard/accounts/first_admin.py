@@ -1,7 +1,5 @@
 """Creates the first administrator when Warren starts without any users."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.contrib.auth.password_validation import validate_password

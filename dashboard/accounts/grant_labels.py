@@ -1,7 +1,5 @@
 """Formats grants for display."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from django.utils.text import get_text_list

@@ -3,8 +3,6 @@
 The 403 and 404 pages show the exception's message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import wraps

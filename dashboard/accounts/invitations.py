@@ -1,7 +1,5 @@
 """Invitation links, with which a new member chooses their own password."""
 
-from __future__ import annotations
-
 import secrets
 from datetime import timedelta
 

@@ -7,8 +7,6 @@ The last global administrator with a local password can't be removed, so that so
 sign-on is down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Middleware that enforces sign-in, session lifetimes, second factors and password changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlsplit

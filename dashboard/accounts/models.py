@@ -1,7 +1,5 @@
 """Models for users, grants, API tokens and the audit log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Maps broker operations to the role or permission that they require."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, TypedDict
 

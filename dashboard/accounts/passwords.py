@@ -1,7 +1,5 @@
 """Generates temporary passwords and the first administrator's password."""
 
-from __future__ import annotations
-
 import secrets
 
 # Users retype these passwords from a screen, so there are no lookalike characters, and no vowels that could form words.

@@ -1,7 +1,5 @@
 """A member's favorites and saved views."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qs, urlsplit
 
 from django.http import Http404, HttpRequest

@@ -1,7 +1,5 @@
 """Loads the members, service accounts and API tokens that have a role on a broker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.conf import settings

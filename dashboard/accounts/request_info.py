@@ -1,7 +1,5 @@
 """Determines the client's IP address and the public URL of a request."""
 
-from __future__ import annotations
-
 import ipaddress
 from contextlib import suppress
 

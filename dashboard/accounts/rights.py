@@ -14,8 +14,6 @@ An operator's grant can include extra permissions, such as purging queues or clo
 These apply only in the grant's scope. Administrators always have all of them, and viewers have none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase

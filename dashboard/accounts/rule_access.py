@@ -5,8 +5,6 @@ match. A user with limited access must therefore enter an exact broker name. For
 exact name or the pattern on which their role was granted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

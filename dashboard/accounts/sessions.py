@@ -5,8 +5,6 @@ keeps them out of backups. The cost is that listing sessions must decode all of 
 for a few thousand.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

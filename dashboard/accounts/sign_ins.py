@@ -1,7 +1,5 @@
 """Records sign-ins, sign-outs and failed attempts in the audit log and the application log."""
 
-from __future__ import annotations
-
 import logging
 from datetime import timedelta
 from typing import Any

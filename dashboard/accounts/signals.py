@@ -4,8 +4,6 @@ Open WebSockets watch this counter to know when to recheck permissions. It is up
 change. Signing out also increments it, so that the session's WebSockets close.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib.auth.signals import user_logged_in, user_logged_out

@@ -7,8 +7,6 @@ An IP address is never blocked entirely, because many users can share it. Instea
 AXES_FAILURE_LIMIT failures in total gets only two attempts per username.
 """
 
-from __future__ import annotations
-
 import math
 from datetime import datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Creates and verifies API tokens, which are shown once and stored only as hashes."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Stores the data that is needed to undo audited actions. The data is encrypted and kept for 30 days."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """URL patterns for a member's own account, and for the settings pages."""
 
-from __future__ import annotations
-
 from django.urls import path
 from django.urls.resolvers import URLPattern
 

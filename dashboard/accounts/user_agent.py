@@ -1,7 +1,5 @@
 """Summarizes User-Agent headers, so that users can recognize their sessions."""
 
-from __future__ import annotations
-
 # The order matters: Edge also claims to be Chrome and Safari, and Android claims to be Linux.
 _BROWSERS = {
     "Edg": "Edge",

@@ -1,7 +1,5 @@
 """`/audit`: the audit log as JSON or CSV."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from django.http import HttpRequest, StreamingHttpResponse

@@ -3,8 +3,6 @@
 Celery beat imports this module, so avoid heavy imports.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from django.conf import settings

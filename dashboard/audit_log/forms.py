@@ -1,7 +1,5 @@
 """The filters of the audit log page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from brokers.core.nul_characters import remove_nul_characters

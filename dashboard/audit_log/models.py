@@ -1,7 +1,5 @@
 """The state of audit log forwarding."""
 
-from __future__ import annotations
-
 from django.db import models
 
 

@@ -1,7 +1,5 @@
 """Serializes audit entries for the REST API, the CSV export and forwarding."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime

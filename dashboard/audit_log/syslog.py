@@ -4,8 +4,6 @@ Syslog has no acknowledgments, and a receiver refuses by closing the connection.
 receiver was responding just before, kept the connection open until Warren closed it, and still responds afterward.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import closing, suppress

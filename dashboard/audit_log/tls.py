@@ -1,7 +1,5 @@
 """Builds the TLS context for audit log forwarding. The files are read for each batch, so renewals need no restart."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

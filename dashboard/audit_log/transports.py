@@ -3,8 +3,6 @@
 Each function returns only after the destination has accepted the whole batch.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

@@ -1,7 +1,5 @@
 """The audit log at /settings/audit, newest first."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The chart editor's forms: the metric, a list or sum, and the display options."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """The Charts page, which plots any combination of metrics. The chart's settings are all stored in the URL."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Shows the usage of limits on the pages of vhosts, users and nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import template

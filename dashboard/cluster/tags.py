@@ -1,7 +1,5 @@
 """The recommended broker permissions, for the broker form."""
 
-from __future__ import annotations
-
 from django import template
 
 from brokers.rabbitmq.connect.permission_levels import LEVELS, PermissionLevel

@@ -1,7 +1,5 @@
 """The error messages that users see when a broker fails or rejects a request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

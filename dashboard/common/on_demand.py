@@ -3,8 +3,6 @@
 All viewers share the cached result.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Describes changes to users, vhosts and permissions, for display on pages, the command line and the audit log."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -3,8 +3,6 @@
 Pages in the menu take the scope from their URL. Other pages read it from a cookie set by `static/js/shell/scope.js`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from itertools import islice

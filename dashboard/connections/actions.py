@@ -1,7 +1,5 @@
 """Closing a client's connection."""
 
-from __future__ import annotations
-
 from brokers.rabbitmq.connections.close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.management.client import Management

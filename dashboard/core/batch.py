@@ -5,8 +5,6 @@ the same permissions and time zone. Nothing is shared between page or API reques
 with a TTL could give a page the result from before the poll that is updating it.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator

@@ -1,7 +1,5 @@
 """Checks the caches once per request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from django.http import HttpRequest

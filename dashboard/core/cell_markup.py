@@ -4,8 +4,6 @@ All text from brokers and users is escaped here. Plain string formatting is used
 times slower, and a table can have thousands of values.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import html
 from functools import lru_cache

@@ -4,8 +4,6 @@ Each value is a `Cell` with a unique key. A template renders it with `{% live ce
 to the browser over a WebSocket.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Mapping, Sequence

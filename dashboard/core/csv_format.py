@@ -1,7 +1,5 @@
 """Formats CSV cells and lines."""
 
-from __future__ import annotations
-
 import csv
 import datetime as dt
 import io

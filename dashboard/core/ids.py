@@ -1,7 +1,5 @@
 """Parses database IDs and other integers from untrusted input, such as URLs and forms."""
 
-from __future__ import annotations
-
 from django.urls.converters import IntConverter
 
 # The largest ID that fits in a database column.

@@ -1,7 +1,5 @@
 """Server-side support for dialogs, background refreshes and navigation in place (static/js/core/)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import sha256
 from http import HTTPStatus

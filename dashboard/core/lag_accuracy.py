@@ -1,7 +1,5 @@
 """Marks consumer lag as a lower bound or an estimate, on pages and on the command line."""
 
-from __future__ import annotations
-
 import math
 
 from brokers.core.text import formats

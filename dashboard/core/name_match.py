@@ -1,7 +1,5 @@
 """Rates how well a name matches a search."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import IntEnum
 

@@ -1,7 +1,5 @@
 """Lets kubelets, load balancers and Prometheus reach the health and metrics endpoints by IP address."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 from django.http import HttpRequest, HttpResponsePermanentRedirect

@@ -1,7 +1,5 @@
 """Serves HTTP requests under ASGI."""
 
-from __future__ import annotations
-
 from asgiref.sync import sync_to_async
 from django.core.handlers.asgi import ASGIHandler
 from django.core.signals import request_finished

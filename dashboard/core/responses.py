@@ -1,7 +1,5 @@
 """Helpers for file downloads and redirects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """Security headers that restrict what a page may load and run, and who may store it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from http import HTTPStatus
 

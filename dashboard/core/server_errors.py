@@ -1,7 +1,5 @@
 """Responds to unhandled exceptions, with 503 instead of 500 if the database is unavailable."""
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 from typing import Final

@@ -1,7 +1,5 @@
 """Renders one or two lines as SVG sparkline paths in a 100 × 20 view box."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 from math import isfinite

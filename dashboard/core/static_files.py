@@ -1,7 +1,5 @@
 """Selects the static files to serve, and gives them hashed names so that browsers can cache them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Defines the tiles that show a value on a detail page, without live updates."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Shows times in each user's time zone, which the browser sends in the `tz` cookie."""
 
-from __future__ import annotations
-
 import zoneinfo
 from collections.abc import Callable
 

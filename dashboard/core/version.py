@@ -1,7 +1,5 @@
 """Warren's version."""
 
-from __future__ import annotations
-
 import tomllib
 from functools import cache
 from importlib.metadata import PackageNotFoundError, version

@@ -4,8 +4,6 @@ Each change locks and reloads its dashboard, and refers to panels by ID, so conc
 other. All raise ActionRefusedError or Http404.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

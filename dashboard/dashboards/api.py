@@ -1,7 +1,5 @@
 """API endpoints that export and apply dashboards as YAML files."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpRequest, HttpResponse

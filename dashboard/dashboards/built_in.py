@@ -1,7 +1,5 @@
 """The dashboards that need no setup: one for cluster health, and one for each team."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The schema of a dashboard in a YAML file. Brokers and teams are named, so a file works on any Warren."""
 
-from __future__ import annotations
-
 from difflib import get_close_matches
 from typing import Annotated, Literal, Self
 

@@ -1,7 +1,5 @@
 """Converts dashboards to and from YAML files, and plans what applying a file would change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The forms that name dashboards, add and rename panels, and apply files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

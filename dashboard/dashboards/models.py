@@ -1,7 +1,5 @@
 """The model for dashboards and their panels."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field

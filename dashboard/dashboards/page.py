@@ -1,7 +1,5 @@
 """Builds a dashboard's panels for one viewer, for the first render and for live updates."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Describes what applying a dashboards file would change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from brokers.alerts.files.rules_file import FileDifference

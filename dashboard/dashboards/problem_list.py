@@ -1,7 +1,5 @@
 """Builds a panel of open problems. Its verdict is "Healthy" only if everything was checked on current data."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from brokers.core.severity import Severity

@@ -1,7 +1,5 @@
 """Finds dashboards, and decides which dashboards and series a user may see and change."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cached_property
 from typing import Final

@@ -1,7 +1,5 @@
 """Narrows a panel to the broker and vhost that are selected in the top bar."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

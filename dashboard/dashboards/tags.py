@@ -1,7 +1,5 @@
 """Template tags that connect charts on other pages to dashboards."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

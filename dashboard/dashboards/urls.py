@@ -1,7 +1,5 @@
 """The URL patterns of the dashboard pages."""
 
-from __future__ import annotations
-
 from django.urls import URLPattern, path
 
 from dashboard.dashboards import views

@@ -1,7 +1,5 @@
 """The dashboard list, a dashboard's page, and the dialogs that change dashboards and panels."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs the demo's scripted incident. Usage: `python -m dashboard.demo FOLDER`."""
 
-from __future__ import annotations
-
 import importlib
 import logging
 import os

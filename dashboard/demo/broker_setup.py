@@ -1,7 +1,5 @@
 """Chooses where the demo's RabbitMQ runs: in Compose, in a Docker container, or as a local server."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 They restart whenever `incident.py` simulates the deployment of another version. One version is deliberately faulty.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import threading

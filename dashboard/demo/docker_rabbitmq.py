@@ -5,8 +5,6 @@
 broker's data for the next start, as a local server's folder does.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 import shutil

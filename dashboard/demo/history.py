@@ -1,7 +1,5 @@
 """Generates three weeks of fake metric history, so that the demo can show each queue's usual range from the start."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

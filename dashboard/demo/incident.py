@@ -4,8 +4,6 @@ A policy change and a faulty deployment stall the payments.capture queue until t
 effects are real: the changes are made with Warren's normal actions, and the consumers reconnect and slow down.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A context processor that lets pages show a label when Warren runs in demo mode."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.http import HttpRequest
 

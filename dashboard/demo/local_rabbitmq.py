@@ -7,8 +7,6 @@ Start it with `python -m dashboard.demo.local_rabbitmq FOLDER --watch PID`. The 
 signal, or when the process PID exits or is killed.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import http.client

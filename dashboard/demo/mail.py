@@ -1,7 +1,5 @@
 """A local mail server that prints the demo's notifications. Unlike a webhook, email gets an incident as a whole."""
 
-from __future__ import annotations
-
 import email
 import email.policy
 import logging

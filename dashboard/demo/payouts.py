@@ -7,8 +7,6 @@ Payouts fail in three ways:
 - The consumer rejects a few payouts without recording an error.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import threading

@@ -1,7 +1,5 @@
 """The shop's refunds, which are Protobuf messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Final

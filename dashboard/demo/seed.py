@@ -1,7 +1,5 @@
 """Creates the demo's sample data: Warren users, teams, alert rules, a message schema and a masking rule."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

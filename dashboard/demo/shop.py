@@ -3,8 +3,6 @@
 They reconnect automatically after a broker restart or outage. Usage: `python -m dashboard.demo.shop FOLDER`.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 import sys

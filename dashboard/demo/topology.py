@@ -3,8 +3,6 @@
 Declaring is idempotent, and happens at every start.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from dataclasses import dataclass, field

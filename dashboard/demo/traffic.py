@@ -1,7 +1,5 @@
 """The demo shop's publishers and consumers. Each has its own connection."""
 
-from __future__ import annotations
-
 import json
 import math
 import random

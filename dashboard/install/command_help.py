@@ -3,8 +3,6 @@
 This module doesn't use Django, so that showing help needs no settings and creates no files.
 """
 
-from __future__ import annotations
-
 import textwrap
 from typing import Final
 

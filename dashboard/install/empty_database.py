@@ -1,7 +1,5 @@
 """Creates the tables of an empty database in one step, which is much faster than applying every migration."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from django.apps import apps

@@ -1,7 +1,5 @@
 """A lock that lets only one process at a time prepare an installation."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Re-encrypts stored values with the first key, and discards the values of a lost key."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

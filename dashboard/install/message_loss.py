@@ -1,7 +1,5 @@
 """The confirmation that every command requires before it deletes stored messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.db.models import Count, QuerySet, Sum

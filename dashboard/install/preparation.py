@@ -1,7 +1,5 @@
 """Prepares an installation: migrations, static files, brokers and the first administrator."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Iterator

@@ -4,8 +4,6 @@ Each process checks itself (see `monitor`) and writes the result to the data fol
 it needs neither Django nor a connection.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -1,7 +1,5 @@
 """Resets the search indexes of archives. A background task then builds them again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from brokers.messages.archive.signals import archive_changed

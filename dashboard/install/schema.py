@@ -1,7 +1,5 @@
 """Compares a database's applied migrations with this version's."""
 
-from __future__ import annotations
-
 from functools import cache
 from importlib.util import find_spec
 from pkgutil import iter_modules

@@ -2,8 +2,6 @@
 
 # ruff: noqa: SLF001 - `_meta` is Django's documented way to read models
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The liveness, readiness and Prometheus endpoints: /healthz, /readyz and /metrics."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 

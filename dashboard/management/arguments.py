@@ -1,7 +1,5 @@
 """Defines the arguments of the commands that only run locally. `--help` imports this module without Django's setup."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from collections.abc import Callable
 from typing import Final

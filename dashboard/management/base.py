@@ -1,7 +1,5 @@
 """Base classes for Warren's management commands."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser

@@ -1,7 +1,5 @@
 """The description of each command, for its `--help` and for the command reference."""
 
-from __future__ import annotations
-
 from typing import Final
 
 DESCRIPTIONS: Final = {

@@ -1,7 +1,5 @@
 """The base class of the `up`, `run` and `prepare` commands, which format their output like the log."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from io import TextIOBase

@@ -1,7 +1,5 @@
 """Helpers for commands that use the database: a base class, a clear error for missing tables, and lookups by name."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Runs a management command with less startup and exit time than Django's `execute_from_command_line`."""
 
-from __future__ import annotations
-
 import gc
 import os
 

@@ -1,7 +1,5 @@
 """Error handling shared by the local `rules`, `teams` and `dashboards` commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

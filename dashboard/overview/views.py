@@ -1,7 +1,5 @@
 """The Overview page, which summarizes all brokers, one broker or one vhost."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """The forms for silencing a problem until it gets worse, and for setting a queue's work pattern."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

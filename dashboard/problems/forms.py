@@ -1,7 +1,5 @@
 """The forms for acknowledging and silencing a problem."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

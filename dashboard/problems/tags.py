@@ -1,7 +1,5 @@
 """Template tags for displaying the problems that Warren has detected."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The form that declares a queue."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import Any

@@ -1,7 +1,5 @@
 """The audited actions of the setup checklist."""
 
-from __future__ import annotations
-
 from django.conf import settings
 
 from brokers.core import clock

@@ -1,7 +1,5 @@
 """The form that confirms Warren's public URL."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from urllib.parse import urlsplit

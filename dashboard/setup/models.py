@@ -1,7 +1,5 @@
 """What the setup checklist remembers."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from brokers.registry.models import Broker

@@ -1,7 +1,5 @@
 """The link from Overview to the setup checklist."""
 
-from __future__ import annotations
-
 from django import template
 
 from dashboard.accounts.rights import Rights

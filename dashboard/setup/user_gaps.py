@@ -1,7 +1,5 @@
 """Reduces a connection test to what Warren's RabbitMQ users can't do."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

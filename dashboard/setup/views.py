@@ -1,7 +1,5 @@
 """Settings › Setup: the checklist for a new installation."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse

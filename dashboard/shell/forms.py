@@ -1,7 +1,5 @@
 """The forms for adding a favorite and for saving a view."""
 
-from __future__ import annotations
-
 from django import forms
 from django.utils.http import url_has_allowed_host_and_scheme
 

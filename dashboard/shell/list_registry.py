@@ -1,7 +1,5 @@
 """The registry of lists. Each entry gets a page, an API endpoint, CSV export and live updates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Defines the sidebar's sections, their tabs, and each tab's URL for the selected broker and vhost."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache

@@ -3,8 +3,6 @@
 This runs for every page, so the number of database queries must not depend on the number of brokers or queues.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any

@@ -1,7 +1,5 @@
 """Template tags for favorites, saved views, copy buttons and page headings. They need no `{% load %}`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

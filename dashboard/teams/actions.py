@@ -1,7 +1,5 @@
 """Audited actions on teams and on a queue's owner, description and runbook."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from django.db import IntegrityError, transaction

@@ -1,7 +1,5 @@
 """Forms for editing a team, its members and its queue patterns, and for assigning a queue to a team."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

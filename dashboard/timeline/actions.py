@@ -1,7 +1,5 @@
 """Adds and removes timeline notes. Both require the operator role on the broker or vhost that the note is about."""
 
-from __future__ import annotations
-
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
 from brokers.timeline.annotations.models import Annotation

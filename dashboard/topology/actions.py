@@ -1,7 +1,5 @@
 """Audited actions that set up and test delayed retries for a queue."""
 
-from __future__ import annotations
-
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker

@@ -1,7 +1,5 @@
 """API endpoints for a vhost's topology, a message's route and a queue's sources."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from django.http import Http404, HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The forms of the topology pages."""
 
-from __future__ import annotations
-
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 

@@ -1,7 +1,5 @@
 """MkDocs hooks that add files from outside docs/, and make repository links work on the site."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

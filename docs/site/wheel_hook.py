@@ -1,7 +1,5 @@
 """A Hatch build hook that builds the manual into the wheel."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from tempfile import TemporaryDirectory

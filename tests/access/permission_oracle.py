@@ -1,7 +1,5 @@
 """Runs operations on a real broker as many users, to get the expected results for `decide`."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Permission decisions, compared with those of real brokers."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.rabbitmq.permissions.decision import decide_access

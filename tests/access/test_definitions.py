@@ -1,7 +1,5 @@
 """Loading permission definitions from a running broker."""
 
-from __future__ import annotations
-
 from io import StringIO
 
 import pytest

@@ -3,8 +3,6 @@
 Every case except the empty expression was checked with `re:run` on a real broker.
 """
 
-from __future__ import annotations
-
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from tests.support.cases import all_cases
 

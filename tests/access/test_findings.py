@@ -1,7 +1,5 @@
 """Permission findings and their suggested fixes."""
 
-from __future__ import annotations
-
 import io
 import json
 from contextlib import nullcontext

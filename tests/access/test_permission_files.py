@@ -1,7 +1,5 @@
 """The forms in which teams keep permissions. The tables have the layout of RabbitMQ 4.3's tools."""
 
-from __future__ import annotations
-
 import base64
 import io
 import json

@@ -1,7 +1,5 @@
 """Parsing permission checks and running them with `access ask`."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

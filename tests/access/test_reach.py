@@ -1,7 +1,5 @@
 """The shortcuts that speed up matching never change its result."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

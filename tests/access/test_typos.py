@@ -1,7 +1,5 @@
 """Permission patterns that were mistyped or damaged by pasting."""
 
-from __future__ import annotations
-
 from html import unescape
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Every changing action requires exactly what routes/actions.txt lists, on pages, the API, the gateway and MCP."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Audited actions record their intent first and their outcome afterwards, with secrets redacted."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Management commands for users, tokens and encryption keys."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

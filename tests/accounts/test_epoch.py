@@ -1,7 +1,5 @@
 """The permissions epoch increments on every permission change, and only then."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any

@@ -3,8 +3,6 @@
 The URLs come from the resolver. A new one fails until routes/stored_data.py has an object for each of its parameters.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import unquote_plus
 

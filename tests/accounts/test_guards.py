@@ -1,7 +1,5 @@
 """View guards: 404 for hidden objects, and 403 with an explanation for forbidden actions."""
 
-from __future__ import annotations
-
 import pytest
 from django.http import Http404
 

@@ -1,7 +1,5 @@
 """Invitation links and service accounts on the members pages."""
 
-from __future__ import annotations
-
 import logging
 import re
 from io import StringIO

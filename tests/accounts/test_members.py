@@ -1,7 +1,5 @@
 """Adding and changing members, while always keeping one global administrator."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

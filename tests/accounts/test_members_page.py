@@ -1,7 +1,5 @@
 """The members pages, which only global administrators can use."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 from pytest_django import DjangoAssertNumQueries

@@ -1,7 +1,5 @@
 """Changing your own password and managing your own API tokens."""
 
-from __future__ import annotations
-
 import pytest
 from axes.models import AccessAttempt
 from django.conf import settings

@@ -1,7 +1,5 @@
 """A role or permission on one broker or vhost allows nothing anywhere else."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """Favorites and saved views."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

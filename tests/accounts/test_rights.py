@@ -1,7 +1,5 @@
 """Resolving grants into permissions: role order, scopes and monotonicity."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

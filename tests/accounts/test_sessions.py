@@ -1,7 +1,5 @@
 """Listing and revoking sessions, and their lifetimes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

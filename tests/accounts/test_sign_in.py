@@ -1,7 +1,5 @@
 """Sign-in and sign-out: throttling, safe redirects, and errors that reveal nothing about accounts."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

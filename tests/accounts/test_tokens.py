@@ -1,7 +1,5 @@
 """API tokens: hashed storage, validation, scopes and query cost."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

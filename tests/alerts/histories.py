@@ -1,7 +1,5 @@
 """A broker with stored polls, and rules on it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any

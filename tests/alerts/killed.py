@@ -3,8 +3,6 @@
 A process is killed after some of its SQL statements, so that a busy machine changes nothing.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """HTTP and SMTP servers on 127.0.0.1 that record notifications."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Factories for rules, alerts and channels."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from typing import Any

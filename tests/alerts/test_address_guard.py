@@ -1,7 +1,5 @@
 """Tests for the guard on notification addresses. It is a pure function, so nothing is sent."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.notifications.channels.address_guard import explain_why_address_is_blocked, parse_networks

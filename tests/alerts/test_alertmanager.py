@@ -1,7 +1,5 @@
 """Tests against a real Prometheus Alertmanager (Debian's package) on 127.0.0.1."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """Tests for Apprise channels. Outgoing requests are intercepted, so nothing is sent."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for backtesting rules against stored history."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for rules that fire when a broker stops responding."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

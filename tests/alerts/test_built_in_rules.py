@@ -1,7 +1,5 @@
 """The built-in rules fire on real nodes and reach a receiver. Resolving takes a minute, so it is awaited only once."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress

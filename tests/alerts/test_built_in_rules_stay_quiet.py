@@ -1,7 +1,5 @@
 """No built-in rule fires on the scorecard's recorded healthy workloads."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.alerts.models import Alert

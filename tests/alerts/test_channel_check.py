@@ -1,7 +1,5 @@
 """Saving a channel checks whether it can send. Every channel here points at a server of the test itself."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

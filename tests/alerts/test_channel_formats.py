@@ -1,7 +1,5 @@
 """Tests for Slack titles, Jira Service Management alerts, SMTP credentials and Alertmanager clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from email import message_from_bytes, policy
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for each channel type against working and misbehaving receivers."""
 
-from __future__ import annotations
-
 import hmac
 import json
 import socket

@@ -1,7 +1,5 @@
 """Tests for which alerts become notifications, when, and on which channels."""
 
-from __future__ import annotations
-
 import datetime as dt
 import threading
 from typing import Any

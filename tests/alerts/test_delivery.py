@@ -1,7 +1,5 @@
 """Tests for notification delivery: retries, ordering and channel failure status."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Iterator

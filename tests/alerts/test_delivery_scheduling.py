@@ -1,7 +1,5 @@
 """Which notifications are sent, retried or dropped, using a channel that records them in memory."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import replace
 from unittest.mock import Mock

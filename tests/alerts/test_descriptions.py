@@ -1,7 +1,5 @@
 """Tests for the text that describes alerts and rules."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.alerts.models import Alert, Rule

@@ -1,7 +1,5 @@
 """Tests for evaluating rules against a broker's polls."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.alerts import silences

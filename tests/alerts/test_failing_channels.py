@@ -1,7 +1,5 @@
 """Tests for reporting a failing channel, and its undelivered alerts, through another channel."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the heartbeat that Warren sends to an external monitor."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that each alert gets exactly one notification even if processes are killed."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests for what a rule does if its queue is gone or has no value."""
 
-from __future__ import annotations
-
 import msgspec
 import numpy as np
 import pytest

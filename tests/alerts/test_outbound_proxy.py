@@ -1,7 +1,5 @@
 """Sends every kind of outgoing request through a real tinyproxy to receivers on loopback."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from ipaddress import ip_address

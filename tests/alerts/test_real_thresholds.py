@@ -1,7 +1,5 @@
 """A running Warren evaluates windows, sums and a queue that disappears on a real broker. The oracle is the webhook."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

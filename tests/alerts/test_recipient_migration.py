@@ -1,7 +1,5 @@
 """Alerts that are open during an upgrade are not sent again, escalate on time, and close their incidents."""
 
-from __future__ import annotations
-
 import pytest
 from django.core.management import call_command
 from django.db import connection

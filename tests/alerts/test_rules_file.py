@@ -1,7 +1,5 @@
 """Tests for reading, validating and applying rule files."""
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 

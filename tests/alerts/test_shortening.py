@@ -1,7 +1,5 @@
 """A message that is too long for its service keeps its advice and links."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

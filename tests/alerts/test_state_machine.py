@@ -1,7 +1,5 @@
 """Tests for the alert state machine."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

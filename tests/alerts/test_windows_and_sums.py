@@ -1,7 +1,5 @@
 """Tests for rules that compare an average over a window, or a sum over the selection."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from django.db import connection

@@ -1,7 +1,5 @@
 """Installs the applications' libraries, and compiles the Java and Go applications outside the source tree."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """How to run each application, and what its failures and replays must look like."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A Celery worker for one subscriber: `python -m tests.apps.celery_app shipping`."""
 
-from __future__ import annotations
-
 import os
 import sys
 

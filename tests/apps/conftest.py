@@ -1,7 +1,5 @@
 """Installs and runs the applications."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

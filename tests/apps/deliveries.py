@@ -1,7 +1,5 @@
 """Compares what a handler first received with what it receives from a replay, and with the replay's preview."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

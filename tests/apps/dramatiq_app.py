@@ -3,8 +3,6 @@
 It sends the orders whose numbers are its arguments, or else all orders.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

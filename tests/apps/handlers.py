@@ -1,7 +1,5 @@
 """The handler that the Python applications share."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A deploy breaks a Dramatiq worker. Its owner is notified, follows the link and replays the messages after the fix."""
 
-from __future__ import annotations
-
 import sys
 import time
 

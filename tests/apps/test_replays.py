@@ -1,7 +1,5 @@
 """Real applications fail, are fixed and get a replay. Their handlers count what arrives."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Two Spring listeners fail on the same event with the same exception, and share an error queue."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

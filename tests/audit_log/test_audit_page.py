@@ -1,7 +1,5 @@
 """The audit log page: visibility, filters and pagination."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 

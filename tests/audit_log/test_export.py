@@ -1,7 +1,5 @@
 """Tests the audit log's filters, before-and-after values, REST API and CSV export."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """Forwarding to receivers on loopback. tests/soak/test_audit_kills.py repeats this with SIGKILL."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

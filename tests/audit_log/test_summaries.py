@@ -1,7 +1,5 @@
 """Each row says what was changed, and for whom. The `audit_targets` guard checks every action in every test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

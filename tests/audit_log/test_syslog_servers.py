@@ -1,7 +1,5 @@
 """Counts forwarded entries in the files of real syslog-ng and rsyslog servers, on their default settings."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

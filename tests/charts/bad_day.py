@@ -1,7 +1,5 @@
 """Stores half an hour of ten queues with late polls, an outage and a pause. Call it through `manage.py shell -c`."""
 
-from __future__ import annotations
-
 import math
 
 from django.db import transaction

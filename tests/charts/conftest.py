@@ -1,7 +1,5 @@
 """Signed-in clients for chart tests."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

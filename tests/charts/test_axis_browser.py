@@ -1,7 +1,5 @@
 """Browser tests for chart axes and number formats."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

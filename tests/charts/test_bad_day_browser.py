@@ -1,7 +1,5 @@
 """Browser tests for charts with late polls, an outage and ten series, on a desktop and on a phone."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from urllib.parse import quote, urlencode

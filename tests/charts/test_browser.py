@@ -1,7 +1,5 @@
 """Browser tests for charts on a real broker: drawing, live updates, zooming and themes."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 import time

@@ -1,7 +1,5 @@
 """Tests that cached chart series are extended incrementally and match a fresh read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for building and parsing chart URLs."""
 
-from __future__ import annotations
-
 import datetime as dt
 from urllib.parse import parse_qs
 from zoneinfo import ZoneInfo

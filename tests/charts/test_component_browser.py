@@ -1,7 +1,5 @@
 """Browser tests for the chart component's legend, cursor, strip and life cycle, without a server."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Browser tests for the Charts page on a real broker: zooming, comparing, exports and notes."""
 
-from __future__ import annotations
-
 import csv
 import re
 import struct

@@ -1,7 +1,5 @@
 """Tests for note and alert markers on the Charts page."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

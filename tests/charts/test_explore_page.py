@@ -1,7 +1,5 @@
 """Tests for the Charts page: series, permissions, CSV export and error messages."""
 
-from __future__ import annotations
-
 import csv
 import html
 import re

@@ -1,7 +1,5 @@
 """Tests that chart definitions use only stored metrics and existing styles."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

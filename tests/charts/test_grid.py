@@ -1,7 +1,5 @@
 """Tests for aligning series to a common time grid."""
 
-from __future__ import annotations
-
 import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for chart lists that follow a pattern, a team or a ranking."""
 
-from __future__ import annotations
-
 import datetime as dt
 import threading
 from urllib.parse import parse_qs, urlsplit

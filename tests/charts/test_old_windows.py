@@ -1,7 +1,5 @@
 """Tests for charts of time ranges that only rollups cover."""
 
-from __future__ import annotations
-
 from typing import Any
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """The series colors are distinct with color vision deficiencies, and stand out from a card, in both themes."""
 
-from __future__ import annotations
-
 import re
 from itertools import combinations
 from pathlib import Path

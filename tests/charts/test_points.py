@@ -1,7 +1,5 @@
 """Tests for serializing chart points as JSON."""
 
-from __future__ import annotations
-
 import json
 import math
 

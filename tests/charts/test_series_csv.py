@@ -1,7 +1,5 @@
 """Tests for exporting series as CSV."""
 
-from __future__ import annotations
-
 import csv
 import math
 

@@ -1,7 +1,5 @@
 """Tests for rates from counters that are too expensive to read on every poll."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """The time picker's parsing and labels, and the range that redirects carry."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The time picker in a browser: choosing a range, carrying it between pages, and switching to UTC."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests for parsing a chart's time window from URL parameters."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

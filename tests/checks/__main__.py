@@ -1,7 +1,5 @@
 """Runs the CI gate (.ci/run), the release check (make release-check) or the soak tests (make soak)."""
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import os

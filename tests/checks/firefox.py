@@ -1,7 +1,5 @@
 """Runs a pytest command in Firefox: `python -m tests.checks.firefox python -m pytest ARGUMENTS`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Stores each stage's result, and prints the table of all results."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections import Counter

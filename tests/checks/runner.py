@@ -1,7 +1,5 @@
 """Runs stages side by side while the machine has idle CPU time, and records each result."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """The stages of the CI gate, the release check and the soak tests. Every test is in at least one of them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Whether a node is safe to restart, compared with what stops when the node is killed."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

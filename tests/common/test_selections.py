@@ -1,7 +1,5 @@
 """The same selection in silences, teams, charts and the queue list."""
 
-from __future__ import annotations
-
 import csv
 import datetime as dt
 import io

@@ -1,7 +1,5 @@
 """A user selects among real work, dead-letter, retry and temporary queues in each form, and deletes the matches."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 from playwright.sync_api import Locator, Page, expect

@@ -1,7 +1,5 @@
 """With many connections, the page opens immediately and listing stays within the broker's budget."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The connection list on a real broker: searching, grouping, closing and permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The page of one connection, on a real broker."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 from pika.exceptions import ConnectionClosedByBroker

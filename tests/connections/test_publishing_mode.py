@@ -1,7 +1,5 @@
 """The publishing mode that the channel list and the Publishers page show."""
 
-from __future__ import annotations
-
 import pytest
 
 from dashboard.accounts.models import Role

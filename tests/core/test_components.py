@@ -1,7 +1,5 @@
 """The tags that pages are built from: slots, escaping and pager links."""
 
-from __future__ import annotations
-
 import html
 import re
 

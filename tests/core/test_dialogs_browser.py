@@ -1,7 +1,5 @@
 """The modal dialog in a real browser: focus, errors that keep the input, and one request for a double click."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Formatting of numbers and times, by example and by property."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 import zoneinfo

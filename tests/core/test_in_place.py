@@ -1,7 +1,5 @@
 """The server's side of opening and prefetching pages in place."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

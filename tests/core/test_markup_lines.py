@@ -1,7 +1,5 @@
 """The `make lint` rules that keep templates, scripts and style sheets reviewable line by line."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.guards.markup_lines import find_markup_errors

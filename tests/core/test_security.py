@@ -1,7 +1,5 @@
 """The Content Security Policy and Cache-Control headers."""
 
-from __future__ import annotations
-
 import pytest
 from django.http import HttpResponse, HttpResponsePermanentRedirect
 

@@ -1,7 +1,5 @@
 """Every URL name used in a template exists, even in parts that no other test renders."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

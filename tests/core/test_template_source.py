@@ -1,7 +1,5 @@
 """Templates compile, and the tags that escape names and trim whitespace work."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """End-to-end tests of `manage.py demo`: its RabbitMQ, sample shop, traffic and dashboard."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

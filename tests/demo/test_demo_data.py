@@ -1,7 +1,5 @@
 """The demo's history, incident and broker settings don't depend on where or when it starts."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import yaml

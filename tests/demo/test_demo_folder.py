@@ -1,7 +1,5 @@
 """The demo uses the same data folder on every start."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs Warren's commands and processes one by one, as containers do."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

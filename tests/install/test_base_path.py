@@ -1,7 +1,5 @@
 """Warren under a path behind nginx, with PgBouncer, Redis Sentinel over TLS, secrets from files and JSON logs."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

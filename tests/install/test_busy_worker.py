@@ -1,7 +1,5 @@
 """The probes of a process that is running a long replay."""
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 

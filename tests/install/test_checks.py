@@ -1,7 +1,5 @@
 """The registry of checks, the names of settings, and the probes' rules."""
 
-from __future__ import annotations
-
 import math
 import threading
 from pathlib import Path

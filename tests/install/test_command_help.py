@@ -1,7 +1,5 @@
 """Command-line help lists Warren's own commands and creates no files."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

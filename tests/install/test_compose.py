@@ -1,7 +1,5 @@
 """The demo's Compose file passes every setting to Warren."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

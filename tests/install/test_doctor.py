@@ -1,7 +1,5 @@
 """`warren doctor` on a running installation, and on broken ones."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """The output of `warren doctor`. The tests stand in for the web, worker and beat processes."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The `drop_future_history` command, which recovers from a clock that ran ahead."""
 
-from __future__ import annotations
-
 import pytest
 from django.core.management import call_command
 

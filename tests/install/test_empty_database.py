@@ -1,7 +1,5 @@
 """An empty database is created directly, with the same result as applying every migration."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Shortcuts for large tables return the same results, and old records expire. See the benchmark `aged`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import numpy as np

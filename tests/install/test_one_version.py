@@ -1,7 +1,5 @@
 """One version runs at a time, and an upgrade of SQLite keeps a copy."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Startup preparation: registering brokers, locking, the first administrator and static files."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 from types import SimpleNamespace

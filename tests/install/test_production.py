@@ -1,7 +1,5 @@
 """Production deployments: behind a proxy, with each process under a service manager."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

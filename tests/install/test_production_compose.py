@@ -1,7 +1,5 @@
 """The production Compose file, as Docker Compose resolves it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """`warren rules`: export, apply and backtest."""
 
-from __future__ import annotations
-
 import json
 from io import StringIO
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Warren's connections to a real Redis and PgBouncer, and what `warren doctor` reports about them."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The manual states a bound for every table, or the reason why it has none."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

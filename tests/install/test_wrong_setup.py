@@ -1,7 +1,5 @@
 """Real processes with a wrong key, a misspelled setting, or a Redis that is wrong, frozen or killed."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

@@ -1,8 +1,6 @@
 """Runs mutmut on a copy of one area, in a seeded random order, until the time is up."""
 
 # ruff: noqa: T201
-from __future__ import annotations
-
 import argparse
 import json
 import os

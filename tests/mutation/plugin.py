@@ -1,7 +1,5 @@
 """A pytest plugin that lets all mutants share one broker. Each gets a clean database."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Fixtures for the operations tests."""
 
-from __future__ import annotations
-
 from tests.brokers.jobs.conftest import make_worker, worker
 from tests.brokers.polling.conftest import read, tick
 

@@ -1,7 +1,5 @@
 """Tests that every operation works through the API, is audited, can be undone and requires its permission."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Operations when a read fails, a response never comes, or Warren is killed between two steps."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Tests for the operation forms and their confirmations, on a real broker."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """The page that declares a queue, on a real broker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

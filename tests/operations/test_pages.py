@@ -1,7 +1,5 @@
 """Bulk actions and the exchange list, on a real broker."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 import pytest

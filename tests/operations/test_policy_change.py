@@ -1,7 +1,5 @@
 """Tests for which queues switch policy when a policy is changed or deleted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.rabbitmq.management.structs import Policy

@@ -1,7 +1,5 @@
 """Objects created directly on the broker survive Warren's forms and its undo, with keys that no form offers."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import string

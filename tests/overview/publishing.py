@@ -1,7 +1,5 @@
 """Real publishers whose messages are nacked, returned, dropped or never confirmed. Each counts its own outcomes."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterator

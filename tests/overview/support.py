@@ -1,7 +1,5 @@
 """Loads the Overview page's data for tests."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for the wording, order and visibility of a broker's problem notices."""
 
-from __future__ import annotations
-
 import shlex
 from unittest.mock import patch
 

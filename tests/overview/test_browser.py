@@ -1,7 +1,5 @@
 """Browser test for navigating from Overview to a stalled queue's consumer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Overview's charts and headline values."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from urllib.parse import parse_qs, urlsplit

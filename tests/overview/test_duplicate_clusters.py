@@ -1,7 +1,5 @@
 """Tests for one cluster that was added as two brokers."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 import time

@@ -1,7 +1,5 @@
 """Tests for Overview's totals, problems and visibility across brokers."""
 
-from __future__ import annotations
-
 import datetime as dt
 import time
 import zoneinfo

@@ -1,7 +1,5 @@
 """Missing confirms count as nacks only if nothing else explains them."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -1,7 +1,5 @@
 """Overview and the Publishers page agree with what real publishers count."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A simulated two-node cluster with teams and channels, for tests of who is notified."""
 
-from __future__ import annotations
-
 from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Notification
 from brokers.metrics.consumer_states.state import ConsumerState

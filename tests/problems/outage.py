@@ -1,7 +1,5 @@
 """A node outage that affects queues in two vhosts."""
 
-from __future__ import annotations
-
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker

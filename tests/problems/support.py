@@ -1,7 +1,5 @@
 """Brokers with problems, for tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.alerts.models import Alert, AlertPhase, Rule

@@ -1,7 +1,5 @@
 """Acknowledging and silencing problems, and the effect on notifications."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 

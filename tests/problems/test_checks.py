@@ -1,7 +1,5 @@
 """Advice and permission findings from a real broker, as problems."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The pure functions behind the checks for unroutable messages, leaks and consumer timeouts."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Real clients' faults become problems. Warren's clock skips ahead between polls."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 

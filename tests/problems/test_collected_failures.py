@@ -1,7 +1,5 @@
 """The failure groups of a collected queue notify and resolve from the archive, without a scan of the queue."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.clock import now_ms

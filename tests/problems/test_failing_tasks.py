@@ -1,7 +1,5 @@
 """Every declared task raises or hangs, one at a time. Alerts still arrive, and the fault is reported."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import replace
 

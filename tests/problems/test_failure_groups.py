@@ -1,7 +1,5 @@
 """New and reopened failure groups notify their owner, from scans of a real broker to a real receiver."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from ipaddress import ip_network

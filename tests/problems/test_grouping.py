@@ -1,7 +1,5 @@
 """Outages and stopped applications join only the problems that they explain."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.findings.models import Occurrence, Source

@@ -1,7 +1,5 @@
 """A bad deploy stalls a queue on a real broker, and the owning team handles the incident in the browser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """An incident shows the exceptions from scans of a real broker, masked, and only to users who may peek."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

@@ -1,7 +1,5 @@
 """An operator expands and acknowledges an incident in the browser."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

@@ -1,7 +1,5 @@
 """An incident is one row, is counted once, and can be acknowledged or silenced as a whole."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

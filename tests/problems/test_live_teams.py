@@ -1,7 +1,5 @@
 """Users with the same permissions share live views, although they may be in different teams."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """What a stopped or drained node of a three-node cluster notifies."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.metrics.series.metrics import Kind

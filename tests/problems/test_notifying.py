@@ -1,7 +1,5 @@
 """Problems notify their owners without a rule."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

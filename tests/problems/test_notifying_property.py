@@ -1,7 +1,5 @@
 """Suppression and grouping never leave a recipient of a critical problem uninformed."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import pytest

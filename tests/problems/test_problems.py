@@ -1,7 +1,5 @@
 """Tests the problem list, and that it agrees with the Overview page and the sidebar."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

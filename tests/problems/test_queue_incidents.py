@@ -1,7 +1,5 @@
 """A failing queue's symptoms share one row, one page and one acknowledgment, and unrelated problems don't."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.alerts.models import Alert

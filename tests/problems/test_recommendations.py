@@ -1,7 +1,5 @@
 """Recommendations have their own tab, and are not counted as problems."""
 
-from __future__ import annotations
-
 from datetime import UTC
 
 import pytest

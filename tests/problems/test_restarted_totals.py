@@ -1,7 +1,5 @@
 """The broker's totals restart at zero when polling switches between Prometheus and the management API."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.detection.detectors.limits.refusals import add_totals, find_ceiling

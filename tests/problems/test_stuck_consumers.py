@@ -1,7 +1,5 @@
 """How the collector finds stuck consumers."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 from brokers.polling.definitions.clients import (

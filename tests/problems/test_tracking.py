@@ -1,7 +1,5 @@
 """The recorded start and end of problems."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.alerts.evaluation.evaluate import evaluate_rules

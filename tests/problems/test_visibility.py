@@ -1,7 +1,5 @@
 """A user who is limited to one vhost sees no other vhost's problem, event or name, and can't alert on one."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 

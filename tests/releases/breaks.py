@@ -3,8 +3,6 @@
 Each entry needs a row in the changelog's table of breaks. README.md has an example.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

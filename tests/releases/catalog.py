@@ -1,7 +1,5 @@
 """Finds the recorded releases and defines the format of their files."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from collections.abc import Iterable, Iterator

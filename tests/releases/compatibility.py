@@ -1,7 +1,5 @@
 """Compares today's names and scenario results with the recorded ones, and the intended breaks with the changelog."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import takewhile

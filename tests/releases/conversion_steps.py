@@ -1,7 +1,5 @@
 """Stores rows in the old formats, and reads them after the migrations. Each function gets its own process."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

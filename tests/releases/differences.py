@@ -1,7 +1,5 @@
 """Compares a release's recorded values with today's."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A data folder and a database on which Warren's commands run in their own processes."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

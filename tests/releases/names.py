@@ -1,7 +1,5 @@
 """Lists the current code's names and defaults in each interface that docs/reference/stability.md calls stable."""
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Records the current checkout as a release: `python -m tests.releases.record COMMIT`."""
 
-from __future__ import annotations
-
 import argparse
 import io
 import json

@@ -1,7 +1,5 @@
 """Flattens OpenAPI documents and JSON schemas to one comparable line per name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Extracts a release's source from the Git history."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.releases.catalog import ROOT

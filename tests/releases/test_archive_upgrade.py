@@ -1,7 +1,5 @@
 """An archive goes from a real release to today's code, and back. The oracle is what a consumer receives."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The list of intended breaks matches the changelog, and excuses exactly what it lists."""
 
-from __future__ import annotations
-
 from tests.releases.breaks import BREAKS, Break, Name, Result
 from tests.releases.catalog import BASELINE_VERSION, ROOT, read_names
 from tests.releases.compatibility import (

@@ -1,7 +1,5 @@
 """Old stored formats are converted once, also after a kill, and never with a missing key."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The baseline release's public names and defaults are all still there, except for the intended breaks."""
 
-from __future__ import annotations
-
 import argparse
 
 import pytest

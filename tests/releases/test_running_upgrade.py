@@ -1,7 +1,5 @@
 """The running baseline is upgraded in the middle of a replay. The oracle is what a consumer receives."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A program written for the baseline release gets the same results today, except for the intended breaks."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.releases.breaks import BREAKS

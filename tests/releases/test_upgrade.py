@@ -1,7 +1,5 @@
 """What a release stored opens in full: after an upgrade, a restore and a move to PostgreSQL."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """What `test_upgrade.py` runs with today's code. Each function gets its own process."""
 
-from __future__ import annotations
-
 import sqlite3
 import zlib
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Every page passes axe in light and dark mode and has little layout shift."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Browser tests for the page layout: themes, tooltips, shortcuts, time zones and small screens."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

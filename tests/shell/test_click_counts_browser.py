@@ -5,8 +5,6 @@ uses no URL, shortcut or palette. Choosing a file counts as one click. Typing is
 Enter in a field that was just filled in. The mouse-only numbers count a click for each such Enter.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

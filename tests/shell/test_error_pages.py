@@ -1,7 +1,5 @@
 """Error pages explain the problem, keep the layout for signed-in users, and reveal nothing hidden."""
 
-from __future__ import annotations
-
 import html
 import re
 

@@ -1,7 +1,5 @@
 """Browser tests for opening pages in place."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import shutil

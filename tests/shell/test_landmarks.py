@@ -1,7 +1,5 @@
 """Screen reader basics: one h1, unique landmarks, and accessible names that include the visible text."""
 
-from __future__ import annotations
-
 from collections import Counter
 from html.parser import HTMLParser
 from typing import Any

@@ -1,7 +1,5 @@
 """The matches that a form shows while the user types a selection."""
 
-from __future__ import annotations
-
 import html
 from typing import Any
 

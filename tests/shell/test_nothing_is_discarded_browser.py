@@ -1,7 +1,5 @@
 """Refreshes keep the user's input, and a submitted change shows its result on whichever page the user has moved to."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import urlencode
 

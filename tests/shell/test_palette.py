@@ -1,7 +1,5 @@
 """Command palette results, and their filtering by permission."""
 
-from __future__ import annotations
-
 import html
 import re
 

@@ -1,7 +1,5 @@
 """The stale data warning appears on every page that shows the broker, and in live updates."""
 
-from __future__ import annotations
-
 import html
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """AMQP 1.0, MQTT and stream clients that drain a backlog, stay idle or work steadily."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """Chooses between the default size of a soak test and the full size, which `WARREN_TEST_SOAK=full` selects."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

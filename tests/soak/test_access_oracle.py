@@ -1,7 +1,5 @@
 """Checks Warren's access decisions against real operations and the broker's regex engine."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random

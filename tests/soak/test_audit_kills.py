@@ -4,8 +4,6 @@ Runs `warren up` and a receiver on loopback, writes a backlog, and sends SIGKILL
 forwarded. The receiver is slow and stores an entry some time after reading it, so kills also land in that gap.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import random

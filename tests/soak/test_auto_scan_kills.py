@@ -1,7 +1,5 @@
 """Automatic scans lose and reorder nothing, even if their worker is killed while it holds the messages."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import random

@@ -1,7 +1,5 @@
 """Reads long queues on a node with 400 MB of headroom. The kernel and the broker's log show what that cost."""
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

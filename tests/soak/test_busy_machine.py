@@ -4,8 +4,6 @@ Every five seconds, the queues in Warren's API are compared with RabbitMQ's. Hal
 stops, which must trigger an alert.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import os

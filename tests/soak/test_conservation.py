@@ -1,7 +1,5 @@
 """Replays, collecting and undo lose no message, whatever is killed or full. See README.md."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from itertools import product

@@ -3,8 +3,6 @@
 All scenarios run at once. The default size uses the newest broker, and the full size every selected version.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 import tempfile

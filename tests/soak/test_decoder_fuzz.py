@@ -4,8 +4,6 @@ Time is CPU time, and is checked only at full size. Memory is the growth of the 
 the libraries' native code (Linux only).
 """
 
-from __future__ import annotations
-
 import ctypes
 import re
 import time

@@ -1,7 +1,5 @@
 """Compacts history on a full disk, while space is freed a little at a time."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

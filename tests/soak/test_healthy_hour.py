@@ -3,8 +3,6 @@
 Every built-in rule is evaluated at each poll, and then backtested on the recording. The full size takes an hour.
 """
 
-from __future__ import annotations
-
 import random
 import threading
 import time

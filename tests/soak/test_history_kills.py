@@ -1,7 +1,5 @@
 """Tests that killing a worker or PostgreSQL neither loses nor duplicates committed samples."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

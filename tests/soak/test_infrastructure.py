@@ -1,7 +1,5 @@
 """Runs Warren behind nginx, PgBouncer and Redis Sentinel with TLS, and counts errors and missed polls."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -6,8 +6,6 @@ beat* if that holds for any time in the previous five seconds, because queues re
 Each run saves a recording. `WARREN_TEST_LAG_RECORDING=FILE` recomputes the lag from one, without a broker.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Runs two web, two worker, one jobs and one beat process. The selected versions a
 simulated. No stored poll may be lost or duplicated.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import random

@@ -3,8 +3,6 @@
 The provider is npm's oidc-provider. Messages are counted with pika, and renewals in the broker's own log.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator

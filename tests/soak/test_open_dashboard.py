@@ -1,7 +1,5 @@
 """A 12-panel dashboard stays open through a restart of Warren, and memory levels off in the browser and the server."""
 
-from __future__ import annotations
-
 import os
 import time
 from statistics import median

@@ -1,7 +1,5 @@
 """Checks that healthy AMQP 1.0, MQTT and stream clients cause no false states, lag or warnings."""
 
-from __future__ import annotations
-
 import math
 import subprocess
 import sys

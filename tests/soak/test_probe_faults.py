@@ -3,8 +3,6 @@
 `strace` simulates the slow disk by delaying each sync.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Kills running probes, and checks that they leave nothing on the broker."""
 
-from __future__ import annotations
-
 import itertools
 import multiprocessing
 import random

@@ -3,8 +3,6 @@
 A seed determines a round, so running a test ID again repeats the round as far as timing allows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Publishes random messages into random topologies, and compares their routes with Warren's predictions."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size

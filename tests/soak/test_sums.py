@@ -4,8 +4,6 @@ No poller can count messages sent between the last poll and a broker restart. Th
 sum is correct if it is short by no more than that.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 

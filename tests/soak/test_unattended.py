@@ -3,8 +3,6 @@
 Memory, threads and open files must level off, and each incident must notify once. See the README.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Factories for users, grants, brokers and synthetic snapshots, for tests without a real broker."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Runs a table of cases as one test that reports every failing case."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """A clock that tests can advance. It replaces the source of `brokers.core.clock`, in the test's own process only."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

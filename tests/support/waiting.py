@@ -1,7 +1,5 @@
 """Waits for another process, such as a broker. To skip time in Warren's own code, use the `clock` fixture."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A broker with queues in two vhosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Editing teams and queue owners through pages, the API and files."""
 
-from __future__ import annotations
-
 from io import StringIO
 from pathlib import Path
 

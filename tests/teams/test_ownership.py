@@ -1,7 +1,5 @@
 """Tests queue ownership, and owner suggestions for unowned queues."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pika

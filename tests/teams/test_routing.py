@@ -1,7 +1,5 @@
 """Notifying owners, escalating, and muting recurring alerts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Operators create alert rules for what they can see, and learn nothing about other vhosts."""
 
-from __future__ import annotations
-
 from html import unescape
 from typing import Any
 

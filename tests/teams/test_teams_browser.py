@@ -1,7 +1,5 @@
 """An administrator adds a team, accepts a suggested owner, and finds the owner on the queue's page."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 from playwright.sync_api import Page, expect

@@ -1,7 +1,5 @@
 """Overriding a queue's work pattern in its dialog, the API and team files."""
 
-from __future__ import annotations
-
 from io import StringIO
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Which events the timeline shows, to whom, and in which order."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

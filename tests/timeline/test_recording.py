@@ -1,7 +1,5 @@
 """Tests how Warren detects changes on a real broker, and distinguishes them from its own."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

@@ -1,7 +1,5 @@
 """A problem lists only the changes that are linked to its object."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.models import AccessChange

@@ -1,7 +1,5 @@
 """Temporary queues are summarized by family, and are never listed as changes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The Timeline page in a browser: it follows the broker, and notes are added in place."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import expect
 

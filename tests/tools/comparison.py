@@ -1,7 +1,5 @@
 """Compares a client's calls through the gateway with the same calls made directly to the broker."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Installs the pinned versions of the tools into the download cache. Each function can raise UnavailableError."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

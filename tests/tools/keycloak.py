@@ -1,7 +1,5 @@
 """Runs Keycloak on loopback, with a realm that is set up as docs/guides/secure/sso.md describes."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

@@ -3,8 +3,6 @@
 In every other queue, messages expire at once and are dead-lettered until they stay in a queue or are lost.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

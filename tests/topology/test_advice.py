@@ -1,7 +1,5 @@
 """Tests for advice on a vhost's declared topology."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.detection.advice.text import describe_advice

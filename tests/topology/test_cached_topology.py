@@ -1,7 +1,5 @@
 """Tests that a large vhost's diagram is drawn from cached topology, while route traces use fresh data."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

@@ -1,7 +1,5 @@
 """Tests for a vhost's topology graph: its edges, grouping and layout."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Tests for tracing a message to its final queues, by example and against a real broker."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.rabbitmq.amqp.json_fields import table_from_json

@@ -1,7 +1,5 @@
 """Tests for advice based on a broker's current metrics and clients."""
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Any

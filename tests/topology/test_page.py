@@ -1,7 +1,5 @@
 """Tests for the topology page and API on a real broker."""
 
-from __future__ import annotations
-
 from typing import Any
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Tests that the exchanges that replays leave behind change none of Warren's conclusions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for the retry builder: its safety checks, and its behavior on a real broker."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that the topology page, the API and the command report the same routes on a real broker."""
 
-from __future__ import annotations
-
 from io import StringIO
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Whatever reads routes from a broker sees the same ones with and without a live tap."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.definitions import fetch_users_and_permissions

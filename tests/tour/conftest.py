@@ -1,7 +1,5 @@
 """The container engine, and the Compose demo. WARREN_TEST_DOCKER and WARREN_TEST_COMPOSE replace Docker's commands."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

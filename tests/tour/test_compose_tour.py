@@ -1,7 +1,5 @@
 """Follows docs/guides/start/tour.md on the Compose demo. The tests run in the tour's order."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

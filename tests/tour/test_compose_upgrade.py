@@ -1,7 +1,5 @@
 """The production Compose file is upgraded from the baseline in mid-replay, with the command in docker/README.md."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import suppress

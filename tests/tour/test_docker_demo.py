@@ -1,7 +1,5 @@
 """`warren demo` has the same metrics and events with Docker as with the local server that it falls back to."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -5,8 +5,6 @@ teams: the CPU time of rules, notifications and the queue list, with and without
 timeline: the CPU time of recording changes, and of the timeline's queries.
 """
 
-from __future__ import annotations
-
 import argparse
 
 from django.core.management import call_command

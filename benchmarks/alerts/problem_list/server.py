@@ -4,8 +4,6 @@ Background work includes rules, notifications, problem tracking and the advice a
 has messages and no consumers.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -1,7 +1,5 @@
 """Measures what teams add to rules, notifications and the queue list. Sends nothing."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from benchmarks.support.cpu import REPEATS, measure_median_ms

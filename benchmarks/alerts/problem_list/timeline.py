@@ -1,7 +1,5 @@
 """Measures the CPU time of recording changes, and of the timeline's queries. Polls run no timeline code."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from benchmarks.support.cpu import measure_median_ms

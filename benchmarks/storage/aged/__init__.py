@@ -4,8 +4,6 @@ cost: the CPU time and memory of a poll, the ten main pages and a one-queue back
 plans: the rows that every page, task and due check reads. Fails if a query grows with history without a listed reason.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The simulated broker that both installations poll. It runs in the parent process, whose CPU time isn't counted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode, SimulatedQueue

@@ -1,7 +1,5 @@
 """Compares the CPU time and memory of a poll, the main pages and a backtest."""
 
-from __future__ import annotations
-
 import statistics
 from collections import defaultdict
 

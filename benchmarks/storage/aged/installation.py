@@ -1,7 +1,5 @@
 """One installation, in its own process. The parent process calls these methods and sets the time."""
 
-from __future__ import annotations
-
 import datetime as dt
 import gc
 import json

@@ -1,7 +1,5 @@
 """Lists a URL for every page and API route in the URLconf."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

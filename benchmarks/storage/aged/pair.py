@@ -1,7 +1,5 @@
 """Runs a week-old and a 400-day-old installation side by side, on the same simulated brokers and clock."""
 
-from __future__ import annotations
-
 import multiprocessing
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Finds the queries that read more rows on the aged installation, in every page, task and due check."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

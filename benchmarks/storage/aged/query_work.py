@@ -1,7 +1,5 @@
 """Measures how many rows the database reads for each query. Unlike time, this doesn't depend on the machine's load."""
 
-from __future__ import annotations
-
 import traceback
 from collections import defaultdict
 from collections.abc import Iterator

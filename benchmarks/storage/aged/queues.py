@@ -1,7 +1,5 @@
 """Stores broker 1's lasting and deleted queues, and their history at every resolution."""
 
-from __future__ import annotations
-
 import numpy as np
 from django.db import connection
 

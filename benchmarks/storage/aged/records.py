@@ -1,7 +1,5 @@
 """Fills the tables that grow with time. Related rows have the same ID, and all belong to broker 1."""
 
-from __future__ import annotations
-
 from benchmarks.storage.aged.cluster import LASTING_QUEUES, get_queue_name
 from benchmarks.storage.aged.rows import ID, TIME, Past, Sql, cycle
 from brokers.access.models import AccessChange, Plan, PlanStep

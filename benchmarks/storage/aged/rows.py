@@ -1,7 +1,5 @@
 """Inserts a model's rows with one statement, at a steady rate over the installation's life."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.core.management.color import no_style

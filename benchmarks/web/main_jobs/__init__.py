@@ -5,8 +5,6 @@ updates, only its new lines are added. Each job is checked at its far end: the w
 version takes about 8 minutes.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import tempfile

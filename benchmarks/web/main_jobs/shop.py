@@ -1,7 +1,5 @@
 """An application whose billing consumer republishes its failures, with the exception and without a timestamp."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections import Counter

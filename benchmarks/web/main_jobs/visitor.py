@@ -1,7 +1,5 @@
 """Clicks through Warren, and counts the words and terms on the way."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Many users share the same regexes, even on a broker with 100,000 permission entr
 is checked only once per vhost.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Matches permission regexes against many queue or exchange names efficiently."""
 
-from __future__ import annotations
-
 import re
 import time
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Identifies a security finding, and prefills the forms that fix it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Indexes a broker's permissions by user and by vhost."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Classifies a permission expression as matching all, some or no names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from functools import lru_cache

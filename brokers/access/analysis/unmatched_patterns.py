@@ -1,7 +1,5 @@
 """Finds the permission patterns that match nothing in their vhost, whatever the reason."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Reads the tasks of Ansible's RabbitMQ modules. It evaluates no variable, loop or condition."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Collects what the readers find in a file. An entry is either understood, or listed as unresolved."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

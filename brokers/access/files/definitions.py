@@ -1,7 +1,5 @@
 """Reads RabbitMQ's definitions format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Whatever looks like a permission but belongs to no reader is listed as unresolved, so nothing is skipped silently.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import Final

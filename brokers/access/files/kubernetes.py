@@ -1,7 +1,5 @@
 """Reads the resources of RabbitMQ's messaging topology operator."""
 
-from __future__ import annotations
-
 import base64
 from collections import defaultdict
 from typing import Final

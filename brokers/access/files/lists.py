@@ -4,8 +4,6 @@ An entry can inherit its user and vhost from the entries around it. A chart or a
 field that is left out is unresolved.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The values of a JSON or YAML file, each with its place."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Reads the permissions in a file, or says what the file is and how to get them."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads the permission tables that rabbitmqctl and rabbitmqadmin print."""
 
-from __future__ import annotations
-
 import csv
 import re
 from itertools import pairwise

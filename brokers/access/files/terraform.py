@@ -1,7 +1,5 @@
 """Reads the RabbitMQ provider's resources in a Terraform plan or state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from brokers.access.files.contents import Contents

@@ -1,7 +1,5 @@
 """Idempotent management API requests that change users, vhosts, permissions and limits."""
 
-from __future__ import annotations
-
 import secrets
 import string
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Closes the connections that lose access by a change, and checks which of the affected connections are still open."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the open connections that keep the access which a plan removes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Computes the steps and the preview of an access plan from the requested edits."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set

@@ -1,7 +1,5 @@
 """Parses and validates the JSON edits of a plan. Operations use rabbitmqctl's command names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Computes which existing queues and exchanges each user gains or loses access to under a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Computes the users, vhosts and permissions that a broker should have after a list of edits."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Warns if a plan would remove a permission that is in use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

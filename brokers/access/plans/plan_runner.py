@@ -1,7 +1,5 @@
 """Applies a plan step by step, saving each outcome immediately so that it survives a crash."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

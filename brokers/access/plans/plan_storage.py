@@ -1,7 +1,5 @@
 """Creates plans and converts them to and from database rows."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial

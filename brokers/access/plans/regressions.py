@@ -1,7 +1,5 @@
 """Finds clients that broke after a plan narrowed their permissions."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Builds the edits that undo a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

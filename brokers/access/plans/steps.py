@@ -1,7 +1,5 @@
 """Computes the ordered changes that take a broker's users and permissions to the target state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

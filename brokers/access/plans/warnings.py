@@ -1,7 +1,5 @@
 """Builds the warnings shown before a plan is applied."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

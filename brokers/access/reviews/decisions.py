@@ -1,7 +1,5 @@
 """Records reviewers' decisions and turns them into a plan of permission changes."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 Every write first locks the review's row and checks that the review is still open.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Times are Unix milliseconds. Reviewers' names are stored as text, so renaming a user doesn't change past reviews.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Fetches the permissions and usage data for an access review."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 They are stored in the database, so any new field needs a default.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.access.suggestions.suggest import Suggestion

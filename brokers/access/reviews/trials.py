@@ -1,7 +1,5 @@
 """Keeps a review's decisions and the plan of its trial in step."""
 
-from __future__ import annotations
-
 from brokers.access.models import Plan, Trial
 from brokers.access.reviews.decisions import MAX_COMMENT, create_plan_from_decisions
 from brokers.access.reviews.lifecycle import find_running_trial, lock_open_review

@@ -1,7 +1,5 @@
 """Works out which application uses which of a vhost's objects. An application is a RabbitMQ user."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Data classes for a RabbitMQ user's observed activity in one vhost."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The limits of the evidence behind a suggestion."""
 
-from __future__ import annotations
-
 from typing import Final
 
 # A monthly job must have had a chance to run before a user counts as unused.

@@ -1,7 +1,5 @@
 """Finds an application's namespaces: the name prefixes under which nothing belongs to another application."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Finds the permissions that an application needs, judging by its usage, its queues and its library."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Converts a user's recorded activity into the input for a permission suggestion."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

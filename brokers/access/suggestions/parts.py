@@ -1,7 +1,5 @@
 """Turns needs into the parts of a permission regex, without granting anything that the current regex doesn't."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Builds and analyzes the regexes in permissions."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The permissions that a suggestion keeps, and the reasons that it shows for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple
 

@@ -4,8 +4,6 @@ An application keeps its namespace, the shared objects that it uses and what its
 may use unobserved, which a stricter alternative leaves out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from functools import lru_cache
 from typing import Final, Literal, get_args

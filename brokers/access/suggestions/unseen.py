@@ -1,7 +1,5 @@
 """Finds the permissions that an application may use without leaving a trace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from brokers.access.suggestions import reasons

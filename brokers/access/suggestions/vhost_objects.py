@@ -1,7 +1,5 @@
 """Fetches the queues, exchanges and bindings of a vhost, with their message counters."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

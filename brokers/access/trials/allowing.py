@@ -1,7 +1,5 @@
 """Revises a trial's plan so that it allows an observed operation."""
 
-from __future__ import annotations
-
 import re
 
 from brokers.access.models import Plan, PlanStep, Trial

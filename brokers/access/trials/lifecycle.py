@@ -1,7 +1,5 @@
 """Starts and stops trials, and replaces their plans."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Finds the observed operations that a trial's plan would have refused. Reads only stored data."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

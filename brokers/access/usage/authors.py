@@ -1,7 +1,5 @@
 """Records and looks up which RabbitMQ user made each change on a broker."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Works out which RabbitMQ user each per-channel Prometheus counter belongs to, using channel events."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Tracks when each source of usage data, such as polling or the event listener, was working."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -3,8 +3,6 @@
 The scheduler imports this module, so avoid heavy imports.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db.models import Q, QuerySet

@@ -3,8 +3,6 @@
 The queue has a length limit, and expires when it is unused.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.access.usage.interpreter import ROUTING_KEYS

@@ -3,8 +3,6 @@
 In events, nested values are strings in Erlang syntax. Log messages are plain text.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Mapping

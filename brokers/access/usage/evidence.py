@@ -1,7 +1,5 @@
 """Reads a user's recorded activity in a vhost, and reports what activity may have been missed."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Decides which of a user's queues share their family's usage rows. A shared row keeps only the latest name."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Converts a broker's events and log messages into records of user activity."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

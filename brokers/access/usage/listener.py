@@ -1,7 +1,5 @@
 """Runs each broker's event listener in a thread. A lease ensures that no listener runs in two processes."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Times are Unix milliseconds. Message bodies and routing keys are never stored.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

@@ -1,7 +1,5 @@
 """The operations that Warren can observe, and the permission that each one requires."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final
 

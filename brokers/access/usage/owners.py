@@ -1,7 +1,5 @@
 """Works out which application each queue belongs to. An application is a RabbitMQ user."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """Records which users are connected and consuming, each time a broker's definitions are fetched."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final

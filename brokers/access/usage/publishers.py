@@ -1,7 +1,5 @@
 """Finds the exchanges that each client publishes to, for the topology diagram."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace

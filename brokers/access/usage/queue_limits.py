@@ -3,8 +3,6 @@
 The demo's traffic generator imports this module, so it must not import Django.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 MAX_LENGTH: Final = 20_000

@@ -1,7 +1,5 @@
 """Reads per-channel message counters from a broker's nodes, pausing between reads to limit the load."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Consumes a broker's events, samples its channel counters, and stores the results."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from typing import Final

@@ -1,7 +1,5 @@
 """Enables and disables a broker's event listener."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Aggregates records of user activity in memory and stores them, limiting the number of rows."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Celery tasks that start event listeners and delete old usage data."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING, Final
 

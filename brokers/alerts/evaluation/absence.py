@@ -3,8 +3,6 @@
 The alert belongs to the matching object that was deleted last, so it continues if that object had one or comes back.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 A sum is computed first, and then averaged. A ratio is computed last, from the sums and averages of its two parts.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

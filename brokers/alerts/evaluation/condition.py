@@ -1,7 +1,5 @@
 """Evaluates a rule's condition on arrays of values. NaN is neither met nor back to normal."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

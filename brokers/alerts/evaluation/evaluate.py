@@ -1,7 +1,5 @@
 """Evaluates all alert rules for a broker after each poll, resuming from the last evaluation."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

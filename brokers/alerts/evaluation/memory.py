@@ -1,7 +1,5 @@
 """Serializes the evaluation state of a broker's rules for storage in `Watch.memory`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Saves evaluation results as alerts and their state changes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 

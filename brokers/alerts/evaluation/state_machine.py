@@ -7,8 +7,6 @@ How long a condition has held is measured in elapsed time, not in polls, and inc
 says what that means.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads a file of Warren or Prometheus rules, and decides which rules importing it would save."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final

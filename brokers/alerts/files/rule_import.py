@@ -1,7 +1,5 @@
 """Applies a rules file in a single transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

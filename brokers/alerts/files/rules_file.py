@@ -1,7 +1,5 @@
 """Reads, writes and compares YAML rules files, so that rules can be kept in version control."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Alerts, their state changes, and the evaluation state of each broker. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

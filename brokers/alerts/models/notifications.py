@@ -1,7 +1,5 @@
 """The tables of `brokers.notifications`, which belong to this app. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

@@ -1,7 +1,5 @@
 """The alert rule. Times are in milliseconds."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from brokers.core.severity import ALERT_SEVERITIES, Severity

@@ -1,7 +1,5 @@
 """The silence. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Ready-made alert rules, tuned so that idle brokers and deployments don't trigger them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

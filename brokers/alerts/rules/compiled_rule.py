@@ -1,7 +1,5 @@
 """Converts stored rules to immutable objects for evaluation, and caches them until a rule changes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.alerts.evaluation.condition import Condition, build_condition

@@ -1,7 +1,5 @@
 """The schema that validates alert rules from YAML files, the API and the rule form."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum

@@ -1,7 +1,5 @@
 """The field types that the schemas of rules, teams, silences and dashboards share."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Saves and deletes rules. Changing a rule's scope or condition resolves its open alerts."""
 
-from __future__ import annotations
-
 from django.db import transaction
 from django.db.models import F
 

@@ -1,7 +1,5 @@
 """Selects the objects that a rule applies to, using glob patterns on vhost and name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Warns about valid rules that can't work as intended: patterns that match nothing, and impossible conditions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Converts the threshold of a rule on the usual range to the metric's own unit."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Describes an alert rule's scope and condition."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Describes alerts consistently for pages, the API and notifications."""
 
-from __future__ import annotations
-
 import math
 
 from brokers.alerts.models import Alert, Rule

@@ -3,8 +3,6 @@
 Periods in which polling was paused or Warren itself was down don't count as downtime.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Reads current metric values for firing alerts and for rule previews."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ No history is stored for these metrics. Detection computes them, and `PROBLEM_FL
 because detection is a higher layer.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from django.conf import settings
 from django.utils.module_loading import import_string

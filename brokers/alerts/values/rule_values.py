@@ -4,8 +4,6 @@ Live evaluation and backtests share this module, so their results match. Older h
 which is that minute's most extreme value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial, reduce

@@ -1,7 +1,5 @@
 """The samples that an alert rule is evaluated on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Celery beat loads this module, so it imports as little as possible.
 """
 
-from __future__ import annotations
-
 from django.db.models import Q, QuerySet
 
 from brokers.cluster.probe.models import ProbePlan

@@ -3,8 +3,6 @@
 RabbitMQ deletes the queue after a minute without use, so an interrupted round leaves nothing behind.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Reads the latest flow probe results and derives snapshot metrics from them."""
 
-from __future__ import annotations
-
 from brokers.cluster.probe.models import ProbeRound
 from brokers.core.versions import Version
 

@@ -1,7 +1,5 @@
 """Selects the AMQP listener to probe on each node."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url, find_amqp_address

@@ -1,7 +1,5 @@
 """Models for flow probe schedules and results."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

@@ -1,7 +1,5 @@
 """Probes a broker's nodes, on demand or every minute, and stores the results."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, replace
 

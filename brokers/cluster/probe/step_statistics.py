@@ -1,7 +1,5 @@
 """Computes typical probe step durations and detects slow steps."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from math import ceil

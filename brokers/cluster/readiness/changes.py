@@ -3,8 +3,6 @@
 The descriptions follow RabbitMQ's actual behavior, which sometimes differs from the release notes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the objects and clients that a RabbitMQ upgrade affects."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

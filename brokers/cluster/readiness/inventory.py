@@ -3,8 +3,6 @@
 RabbitMQ's own report of deprecated features in use is not enough, because it misses most of these objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

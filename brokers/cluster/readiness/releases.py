@@ -3,8 +3,6 @@
 Sources: rabbitmq.com/release-information, /docs/upgrade and /docs/which-erlang.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import date
 from typing import Final

@@ -1,7 +1,5 @@
 """The steps of a RabbitMQ upgrade, and the changes that must be checked by hand."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Parses the outbound proxy settings, and decides which URLs use the proxy."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from contextlib import suppress

@@ -3,8 +3,6 @@
 No message quotes the input, which may be a password, or repeats the library's own text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

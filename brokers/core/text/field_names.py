@@ -1,7 +1,5 @@
 """Matches field names against the patterns of field name rules."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ NaN and infinity are treated as unknown and shown as `—`. Each `format_exact_*
 a tooltip, or "" if the normal format already shows it in full.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 import unicodedata

@@ -1,7 +1,5 @@
 """Warns about new names that differ invisibly from the name that clients will use."""
 
-from __future__ import annotations
-
 import unicodedata
 
 

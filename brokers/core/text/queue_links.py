@@ -1,7 +1,5 @@
 """Builds the URLs of queue and exchange pages."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from urllib.parse import quote_plus, urlencode

@@ -1,7 +1,5 @@
 """The names of fields that hold credentials or card data. The default masking rules and the audit log hide them."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Text formatting helpers that are shared by many pages."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Sequence

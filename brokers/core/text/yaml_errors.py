@@ -3,8 +3,6 @@
 PyYAML's messages can contain a secret. For `password: *hunter2`, it reports "found undefined alias 'hunter2'".
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Parses counts such as `10,000` and `1.2k`, and rates such as `50/s`."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 from typing import Final

@@ -1,7 +1,5 @@
 """Parses and formats durations such as `90s`, `1 hr`, `2 h 05 min` and `7d`."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Reads the number at the start of a quantity, such as `1,200.5` in `1,200.5 MiB`."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from decimal import Decimal

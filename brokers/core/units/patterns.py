@@ -1,7 +1,5 @@
 """Name patterns are globs: `*` matches any text, `?` one character, and `[abc]` one of a set."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from fnmatch import translate

@@ -1,7 +1,5 @@
 """Formats regular English plurals."""
 
-from __future__ import annotations
-
 
 def pluralize(noun: str, count: float | None) -> str:
     """Return `queue` if the count is 1, and otherwise `queues`."""

@@ -1,7 +1,5 @@
 """Chooses the parser for a field or a metric by the name of its unit."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 

@@ -1,7 +1,5 @@
 """Parses ratios such as `80%`, `0.8` and `3× usual`."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 from typing import Final

@@ -1,7 +1,5 @@
 """Parses sizes such as `5 GB`, `2.2 KiB` and `512Mi`."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from typing import Final
 

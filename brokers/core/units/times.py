@@ -1,7 +1,5 @@
 """Parses points in time: ISO 8601, Unix seconds, the times that Warren prints, and `now-1h`."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 import re

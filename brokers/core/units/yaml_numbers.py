@@ -1,7 +1,5 @@
 """Keeps YAML's own conversions from hiding an ambiguous number from the parsers."""
 
-from __future__ import annotations
-
 import re
 
 import yaml

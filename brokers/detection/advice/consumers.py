@@ -1,7 +1,5 @@
 """Replaces the general advice for a backlog if the evidence shows a more specific cause."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds links to prefilled forms that apply a configuration recommendation."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from urllib.parse import urlencode

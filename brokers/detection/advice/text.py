@@ -1,7 +1,5 @@
 """The severity, title and explanation of each type of advice."""
 
-from __future__ import annotations
-
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity, join_names
 from brokers.status.text.dead_letter_routes import describe_routing_problem

@@ -1,7 +1,5 @@
 """Traces a dead-letter queue's growth to its sources, and decides whether the growth needs its own warning."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 

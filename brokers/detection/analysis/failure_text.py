@@ -1,7 +1,5 @@
 """Describes why a queue is failing, looping or expiring, and where its messages go."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

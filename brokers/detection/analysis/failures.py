@@ -1,7 +1,5 @@
 """Collects the evidence for each queue whose work is failing, and decides how severe the failure is."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

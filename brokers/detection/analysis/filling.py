@@ -1,7 +1,5 @@
 """Finds queues that will soon reach their length limit and start losing messages."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 

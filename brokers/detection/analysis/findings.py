@@ -1,7 +1,5 @@
 """Shared code of the detectors that report what `analyze_snapshot` measured."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -3,8 +3,6 @@
 The problem has no timeout. It is reported until the queue has room again, publishing stops or consumers catch up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

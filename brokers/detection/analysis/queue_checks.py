@@ -1,7 +1,5 @@
 """Sorts the queues of a snapshot by problem, from the most serious problem to the least serious."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 

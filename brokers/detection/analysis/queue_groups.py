@@ -1,7 +1,5 @@
 """Finds the unhealthy queues in a snapshot and groups them by problem and vhost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Finds the unhealthy queues in a snapshot, once for all detectors and rules. Pages read the findings instead."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple

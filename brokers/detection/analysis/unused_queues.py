@@ -1,7 +1,5 @@
 """Tells a queue that may be meant to have no consumer from one whose consumer is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

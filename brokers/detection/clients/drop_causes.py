@@ -1,7 +1,5 @@
 """Finds out why an exchange's messages are unroutable, who publishes them, and whether anyone expects them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Since 4.0, Prometheus has these counters. Otherwise, RabbitMQ counts them per vh
 exchanges by the counters of open channels in Prometheus, and by how many messages each exchange received and routed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

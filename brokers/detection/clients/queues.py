@@ -1,7 +1,5 @@
 """Finds the queues that a client's fault affects, so that their owners are notified."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Gives the client checks access to a broker, and to what is already stored about it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the moment in a queue's history when held messages were requeued, and how long they had been held."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Checks the configuration of a broker's queues, policies and clients, and recommends improvements."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Reports TLS certificates that have expired or expire soon."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reports the channels whose publishes aren't being confirmed, whatever the cause."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Reports the queues whose consumers are missing, stalled or too slow."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Reports the dead-letter queues that are growing."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Recommends a dead-letter route for queues that would otherwise lose messages at their delivery limit."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.urls import reverse

@@ -1,7 +1,5 @@
 """Reports the nodes that have a disk alarm or are close to one."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Reports the queues whose messages fail, loop or expire."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import msgspec

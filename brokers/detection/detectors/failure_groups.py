@@ -3,8 +3,6 @@
 A problem contains no text from messages, because viewers without the peek permission can see it.
 """
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 from django.db.models import Exists, OuterRef, Q, Subquery, Value

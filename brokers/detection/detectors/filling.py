@@ -1,7 +1,5 @@
 """Reports the queues that will soon reach their length limit."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.core.severity import Severity

@@ -1,7 +1,5 @@
 """Reports that the flow probe's test message was not delivered."""
 
-from __future__ import annotations
-
 from brokers.cluster.probe.flow import Step
 from brokers.cluster.probe.last_round import HOLDS_MS, get_latest_probe_results
 from brokers.core.severity import Severity

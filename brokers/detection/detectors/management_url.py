@@ -1,7 +1,5 @@
 """Reports that the broker's configured management URL is unreachable, although another node responds."""
 
-from __future__ import annotations
-
 from brokers.core.severity import Severity
 from brokers.detection.detector import Context, Detector, Result
 from brokers.findings.codes import Code

@@ -1,7 +1,5 @@
 """Reports the nodes that have a memory alarm or are close to one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from brokers.core.severity import Severity

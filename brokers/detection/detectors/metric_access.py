@@ -1,7 +1,5 @@
 """Reports the Prometheus endpoint and the vhosts that Warren can't read."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from brokers.core.severity import Severity

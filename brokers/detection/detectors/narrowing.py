@@ -1,7 +1,5 @@
 """Reports clients that stopped working after their permissions were reduced."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Reports the nodes that aren't running."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

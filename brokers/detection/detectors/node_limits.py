@@ -1,7 +1,5 @@
 """Reports the nodes that are running out of file descriptors or Erlang processes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from brokers.core.text import formats

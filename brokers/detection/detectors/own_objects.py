@@ -1,7 +1,5 @@
 """Reports the objects that Warren added to a broker and that need a user's decision."""
 
-from __future__ import annotations
-
 from django.urls import reverse
 
 from brokers.core.severity import Severity

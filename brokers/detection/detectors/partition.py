@@ -1,7 +1,5 @@
 """Reports nodes that have lost contact with each other."""
 
-from __future__ import annotations
-
 from brokers.core.severity import Severity
 from brokers.core.text.wording import join_as_english_list
 from brokers.detection.analysis.findings import (

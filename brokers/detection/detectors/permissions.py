@@ -1,7 +1,5 @@
 """The periodic check that reports security findings about a broker's users and permissions."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.urls import reverse

@@ -1,7 +1,5 @@
 """Reports the queues that are down or have no quorum."""
 
-from __future__ import annotations
-
 from brokers.cluster.availability import find_stopping_queues, locate_lasting_queues
 from brokers.core.severity import Severity
 from brokers.detection.analysis.findings import build_queue_findings, list_cut_off_nodes, require_analysis

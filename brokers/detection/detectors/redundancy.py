@@ -1,7 +1,5 @@
 """Reports the quorum queues and streams that wouldn't survive the failure of one node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from brokers.cluster.availability import HostedQueue, find_stopping_queues, locate_lasting_queues

@@ -1,7 +1,5 @@
 """Keeps a problem open for each collected queue whose messages stay in RabbitMQ, or outlive its new TTL."""
 
-from __future__ import annotations
-
 from django.urls import reverse
 
 from brokers.core.severity import Severity

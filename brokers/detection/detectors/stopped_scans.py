@@ -1,7 +1,5 @@
 """Keeps a problem open for each queue whose automatic scans stay stopped, because its new failures go unreported."""
 
-from __future__ import annotations
-
 from django.db.models import Exists, OuterRef
 
 from brokers.core.severity import Severity

@@ -1,7 +1,5 @@
 """Reports stored messages that are damaged, or that lose AMQP 1.0 fields while they are collected."""
 
-from __future__ import annotations
-
 from django.db.models import Sum
 from django.urls import reverse
 

@@ -1,7 +1,5 @@
 """Reports streams whose consumers are stuck, missing or falling behind. A super stream has one finding."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Reports the consumers that have stopped acking while a queue's other consumers work."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.core.severity import Severity

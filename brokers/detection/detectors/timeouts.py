@@ -1,7 +1,5 @@
 """Reports consumer timeouts, from the broker's log if Warren listens to it, and otherwise from a queue's history."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

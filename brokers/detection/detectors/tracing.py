@@ -1,7 +1,5 @@
 """Reports a vhost that has tracing enabled while AMQP 1.0 clients use it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core import clock

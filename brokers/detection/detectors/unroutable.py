@@ -1,7 +1,5 @@
 """Reports each exchange that drops or keeps returning messages that somebody expects."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Keeps an expectation for each fault that a team's pattern declares as expected."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from copy import copy

@@ -1,7 +1,5 @@
 """Reopens expected faults that got worse, and ends the expectations of faults that are over."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Turns faults that could be by design, and already existed when their broker was added, into questions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from brokers.core.clock import MINUTE_MS

@@ -1,7 +1,5 @@
 """Writes expectations so that every process sees the change at once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from django.db import transaction

@@ -3,8 +3,6 @@
 Failure times can't decide this alone: many libraries record no time, or only the time of publishing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Resolves the failure groups whose messages were replayed successfully."""
 
-from __future__ import annotations
-
 import logging
 
 from django.db.models import Exists, OuterRef, Q

@@ -1,7 +1,5 @@
 """Finds the queue in which a failure group's messages failed."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Loads and caches a broker's expectations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Decides how far an expected fault may grow, and describes its level."""
 
-from __future__ import annotations
-
 import math
 
 from brokers.core.text import formats

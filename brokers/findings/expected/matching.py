@@ -1,7 +1,5 @@
 """Compares findings with what is expected, and lowers the expected ones to notices."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The faults that users have marked as expected. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 import secrets
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Records the results of backups, for the self-check."""
 
-from __future__ import annotations
-
 from django.db.models.functions import Coalesce
 
 from brokers.core import clock

@@ -4,8 +4,6 @@ Python can't stop a thread. A hung call therefore keeps its thread, and later ru
 prefork pool could kill it, but needs a process for each concurrent task, and polls would lose their caches.
 """
 
-from __future__ import annotations
-
 import math
 import string
 import threading

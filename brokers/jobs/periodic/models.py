@@ -1,7 +1,5 @@
 """The stored results of periodic tasks. All times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

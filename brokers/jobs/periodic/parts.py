@@ -1,7 +1,5 @@
 """Runs one part of a task so that an exception or a hang costs only that part."""
 
-from __future__ import annotations
-
 import logging
 import traceback
 from collections.abc import Callable, Iterable, Iterator

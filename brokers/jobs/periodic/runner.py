@@ -1,7 +1,5 @@
 """Decides whether a periodic task is due, and runs it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from functools import partial

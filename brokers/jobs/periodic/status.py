@@ -1,7 +1,5 @@
 """Stores and reads the results and leases of periodic tasks."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Mapping

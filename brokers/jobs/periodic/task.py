@@ -1,7 +1,5 @@
 """The declaration of a periodic task. Celery loads this module before Django is set up."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 DEFAULT_QUEUE = "warren"

@@ -1,7 +1,5 @@
 """Watches this process's running tasks. A thread that runs no tasks calls these functions every few seconds."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import traceback

@@ -5,8 +5,6 @@ requeues a message that is already archived. The next run recognizes that messag
 safety copy. If it has no ID, it is archived again and marked as a possible duplicate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 

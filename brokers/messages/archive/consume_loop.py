@@ -1,7 +1,5 @@
 """The loop that moves messages from a locked queue to the archive: consume, commit, acknowledge."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Loads and erases the content of archived messages."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final

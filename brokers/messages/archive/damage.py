@@ -1,7 +1,5 @@
 """Finds and deletes the segments that don't decrypt although their key is available."""
 
-from __future__ import annotations
-
 from django.db.models import QuerySet
 
 from brokers.messages.archive import segments

@@ -3,8 +3,6 @@
 This ensures that an archived message is on disk before it is removed from the broker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

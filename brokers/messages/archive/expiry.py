@@ -1,7 +1,5 @@
 """Finds the archived messages that are past the retention period or their queue's TTL. Safety copies never expire."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db import transaction

@@ -1,7 +1,5 @@
 """Sets `ArchivedMessage.group_key`. For a backlog, the archive's scan does, because it analyzes each message anyway."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

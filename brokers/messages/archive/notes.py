@@ -1,7 +1,5 @@
 """The notes on archived messages, and the reason codes that keep a replay from sending a possible duplicate."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.db.models import QuerySet, TextChoices

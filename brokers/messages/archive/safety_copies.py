@@ -4,8 +4,6 @@ Safety copies are in the archive, but apart from its open failures. Only a user 
 turns out to be still in its queue. A copy with `expires_ms` is hidden until then, while Warren waits for such proof.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

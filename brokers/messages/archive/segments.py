@@ -4,8 +4,6 @@ A message keeps its slot for as long as its segment exists. Every change first l
 can't overwrite each other's erasures. Readers need no lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final

@@ -1,7 +1,5 @@
 """Measures what the archive and the undo copies use, and how much more they may store."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final

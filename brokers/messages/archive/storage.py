@@ -1,7 +1,5 @@
 """Stores archived messages, committing each one to disk before it is acknowledged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 

@@ -1,7 +1,5 @@
 """The archive's background work: merging small segments and deleting what is no longer needed."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Django app configuration for automatic scans."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from django.apps import AppConfig

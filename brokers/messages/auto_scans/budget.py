@@ -1,7 +1,5 @@
 """Limits what automatic scans cost a broker. `tests/messages/auto_scans/test_cost.py` measures it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 MAX_MESSAGES: Final = 10_000

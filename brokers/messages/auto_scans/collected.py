@@ -1,7 +1,5 @@
 """Reports which queues Warren collects, without querying a broker."""
 
-from __future__ import annotations
-
 from django.db.models import QuerySet
 
 from brokers.messages.archive.space import count_messages_by_queue

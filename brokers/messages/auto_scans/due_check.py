@@ -1,7 +1,5 @@
 """Finds the brokers that are due for a scan or collecting. Celery beat loads this module, so it imports little."""
 
-from __future__ import annotations
-
 from django.db.models import QuerySet
 
 from brokers.core.due_queries import build_due_query

@@ -4,8 +4,6 @@ Both sides update the queue's row. Either the scan sees the user's request and d
 the scan's lease and waits for the messages to be requeued.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db.models import Q

@@ -1,7 +1,5 @@
 """Models for the rules and the state of automatic scans and collecting. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from functools import cached_property
 from typing import ClassVar

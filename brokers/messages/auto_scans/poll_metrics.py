@@ -5,8 +5,6 @@ messages twice. The sum is an upper bound, and subtracting all recently collecte
 `collected_total` keeps its previous value as long as that lies between the bounds.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -4,8 +4,6 @@ One consumer requests all messages at once. A quorum queue then keeps its order 
 if a read on several channels is killed. The messages are requeued before any of them is analyzed.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import replace

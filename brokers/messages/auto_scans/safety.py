@@ -1,7 +1,5 @@
 """Finds why a queue can't be scanned unattended: the read decision, and settings that repeated reads would disturb."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final, NamedTuple
 

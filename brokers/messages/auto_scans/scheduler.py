@@ -3,8 +3,6 @@
 Changes are detected from the stored metrics, so scheduling sends no request to a broker.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reports how queues are followed, without querying a broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Literal

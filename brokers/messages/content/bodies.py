@@ -1,7 +1,5 @@
 """Formats a decoded body for display: indented JSON, text or a hex dump."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

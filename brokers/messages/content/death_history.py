@@ -1,7 +1,5 @@
 """Restores the x-death history that Warren saves in its own header when it republishes a message."""
 
-from __future__ import annotations
-
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.dead_letters.deaths import DEATH, DEATHS
 

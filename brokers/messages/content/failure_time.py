@@ -1,7 +1,5 @@
 """Reads when a message failed, as recorded by RabbitMQ or by a client library."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Models for body schemas, decoding rules, masking rules, failure mappings, the trace link and replay settings."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

@@ -4,8 +4,6 @@ Every feature that displays, searches or exports messages must read them through
 they publish the original bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache

@@ -4,8 +4,6 @@ They are read from the database on every call, so all processes see changes imme
 them is cached.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache

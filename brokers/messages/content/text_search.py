@@ -1,7 +1,5 @@
 """Builds variants of a search text, so that message searches ignore JSON whitespace."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Builds the link from a message's `traceparent` header to the user's tracing tool."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from urllib.parse import quote, urlsplit

@@ -1,7 +1,5 @@
 """Turns uploaded files into a schema: `.proto` files, Protobuf descriptor sets, or Avro schemas."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import re

@@ -3,8 +3,6 @@
 RabbitMQ can take minutes to requeue them if a node or the network has failed. The delivery limit applies at that time.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core import clock

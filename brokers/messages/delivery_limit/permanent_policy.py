@@ -4,8 +4,6 @@ RabbitMQ merges an operator policy with the queue's regular policy, so nothing i
 under it, so once the limit is back, the next requeue can destroy the messages.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 RabbitMQ accepts a policy that it then ignores for the queue, so a successful request proves nothing.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -4,8 +4,6 @@ No check of a policy closes every race: the limit can return right after the che
 that the queue ignores. A copy stays until a later read finds the message, or `requeue_verdicts` decides.
 """
 
-from __future__ import annotations
-
 import logging
 from bisect import bisect_right
 from collections import defaultdict

@@ -3,8 +3,6 @@
 `tests/brokers/messages/test_requeue_contract.py` measures every version in this table.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final

@@ -3,8 +3,6 @@
 The evidence comes from the polls, so it costs the broker nothing.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 import numpy as np

@@ -8,8 +8,6 @@ It takes effect immediately, even for existing messages, and must stay in place 
 been acknowledged or requeued.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ After they are read, the messages are requeued. Messages that can't be requeued 
 caller allows it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, replace
 

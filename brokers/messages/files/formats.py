@@ -1,7 +1,5 @@
 """Converts the JSON objects that Warren and other tools write to messages."""
 
-from __future__ import annotations
-
 import base64
 import datetime as dt
 import re

@@ -3,8 +3,6 @@
 ijson would accept duplicate keys and change a lone surrogate to `?`. Its errors quote the file and have no line number.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

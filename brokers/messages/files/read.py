@@ -1,7 +1,5 @@
 """Reads the messages in a JSON file, a gzip file, or a ZIP file of a dump folder."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import re

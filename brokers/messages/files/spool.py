@@ -1,7 +1,5 @@
 """Buffers any number of messages in a temporary file, encrypted with a key that exists only in memory."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Groups failed messages by their cause of failure."""
 
-from __future__ import annotations
-
 from brokers.messages.groups.grouping import VERSION, Group, compute_group
 
 __all__ = ["VERSION", "Group", "compute_group"]

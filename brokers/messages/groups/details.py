@@ -1,7 +1,5 @@
 """Extracts the exception and stack trace from a failed message, without masking personal data."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from brokers.rabbitmq.libraries import read_failure, read_message

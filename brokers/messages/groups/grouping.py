@@ -4,8 +4,6 @@ Variable parts of the exception text, such as IDs and dates, are ignored. Group 
 history. If a change gives some messages another key, increase `VERSION`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Looks up the title of a group of messages that failed for the same reason."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from brokers.messages.archive.contents import read_content

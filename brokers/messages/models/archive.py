@@ -1,7 +1,5 @@
 """Models for archived messages and their encrypted storage."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

@@ -1,7 +1,5 @@
 """Models for the state and history of failure groups, which outlive scans."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models, transaction

@@ -1,7 +1,5 @@
 """Models for queue locks, memory reservations and tap leases."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

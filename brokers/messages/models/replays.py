@@ -1,7 +1,5 @@
 """Models that record what a replay sends, and which messages fail again."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

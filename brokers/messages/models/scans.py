@@ -1,7 +1,5 @@
 """Models for stored scans of queues and archives."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

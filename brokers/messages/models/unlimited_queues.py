@@ -1,7 +1,5 @@
 """The state of the policies that remove a queue's delivery limit. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from brokers.registry.models import Broker

@@ -1,7 +1,5 @@
 """Describes what a peek will do."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,8 +4,6 @@ Memory use doesn't grow with the number of messages. Not to be confused with `br
 copies of dead-letter queues.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final

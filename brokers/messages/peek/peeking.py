@@ -5,8 +5,6 @@ advance to be unsafe. If a message is found to be at its delivery limit during t
 requeuing would destroy it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

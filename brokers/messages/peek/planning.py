@@ -7,8 +7,6 @@ fetching more than 32 messages with basic.get reorders a quorum queue.
 `requeue_rules` has the differences between RabbitMQ versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The result of a peek: its messages and its side effects."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 

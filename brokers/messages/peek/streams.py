@@ -1,7 +1,5 @@
 """Reads a stream's messages from a given offset or time, without changing the stream."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Generator, Iterator

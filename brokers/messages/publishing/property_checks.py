@@ -3,8 +3,6 @@
 Invalid properties can make the broker close the channel, and any later messages on that channel would be lost.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 A confirm alone doesn't prove delivery, because RabbitMQ returns an unroutable message and then confirms it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum

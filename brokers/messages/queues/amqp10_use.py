@@ -1,7 +1,5 @@
 """Detects AMQP 1.0 applications. Warren reads their messages over AMQP 0-9-1, which lacks some of their fields."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Counts a queue's messages and consumers over AMQP, because the management API's counts are seconds old."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Fetches the queue details that are needed to read a queue's messages safely."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -4,8 +4,6 @@ Publisher confirms don't reveal that a queue is full, because by default it acce
 ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

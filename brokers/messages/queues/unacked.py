@@ -1,7 +1,5 @@
 """Counts the unacked messages held by consumers. Warren can't peek at or replay those messages."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.models import ArchivedMessage

@@ -6,8 +6,6 @@ consumer's node dies (before RabbitMQ 4.3). AMQP has no way to acknowledge witho
 paused consumer is canceled for one round trip to send acks. They are collected to make this rare.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 

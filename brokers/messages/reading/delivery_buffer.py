@@ -5,8 +5,6 @@ the socket is no option, because they would block RabbitMQ's replies and heartbe
 therefore goes to a temporary file, encrypted with a key that exists only in memory.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import tempfile

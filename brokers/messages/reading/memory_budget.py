@@ -4,8 +4,6 @@ All reads on a node share a part of its headroom, which is the memory left below
 memory use seconds late, so a read reserves an estimate in the database before it requests messages.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import math

@@ -3,8 +3,6 @@
 RabbitMQ limits deliveries by count, not by size, so the size of the next messages has to be estimated.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core import clock

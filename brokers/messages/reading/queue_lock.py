@@ -5,8 +5,6 @@ that RabbitMQ doesn't drop messages during the read. Their names are saved in th
 deleted after a crash. Any messages in the temporary queue are archived before it is deleted.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 from collections.abc import Iterator, Sequence

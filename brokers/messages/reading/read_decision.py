@@ -4,8 +4,6 @@ Callers don't choose a method. They pass on a request's `allow_policy`, which `i
 A read that nobody requested checks `ReadDecision.is_harmless` or `is_free` first.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 from typing import NamedTuple

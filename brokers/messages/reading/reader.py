@@ -12,8 +12,6 @@ see it. One would be enough, but RabbitMQ searches all of a channel's unacked me
 A quorum queue before RabbitMQ 3.13 can need more channels to keep its order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from brokers.core import clock

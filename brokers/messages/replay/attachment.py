@@ -1,7 +1,5 @@
 """Stores a replay's large inputs: the messages selected in a scan, or an edited message."""
 
-from __future__ import annotations
-
 import msgspec
 from cryptography.fernet import InvalidToken
 

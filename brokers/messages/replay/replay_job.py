@@ -1,7 +1,5 @@
 """Starts replay jobs. A queue has either one job, or several that use only its stored messages."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets

@@ -1,7 +1,5 @@
 """Turns a replay's state, counts and watch into one result. No text here names a queue, so any viewer may see it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 

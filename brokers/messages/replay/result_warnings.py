@@ -3,8 +3,6 @@
 No text names the target, because some users may not be allowed to see it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from brokers.core.units.plurals import format_message_count

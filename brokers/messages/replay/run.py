@@ -1,7 +1,5 @@
 """Runs a replay job until it is complete, reconnecting after failures."""
 
-from __future__ import annotations
-
 import logging
 import sys
 

@@ -3,8 +3,6 @@
 The same progress also holds the records of `doubt_log` and the `watch`, which have their own types.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Analyzes the messages of a draft, and makes the draft the current scan."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 

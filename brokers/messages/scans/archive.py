@@ -4,8 +4,6 @@ A periodic task applies every change within seconds. A request applies small cha
 result of their own actions at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Pages keep showing the previous version until `analysis` saves the draft.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

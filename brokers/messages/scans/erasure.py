@@ -1,7 +1,5 @@
 """Erases what scans still have of messages that Warren has removed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import msgspec

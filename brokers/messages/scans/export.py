@@ -1,7 +1,5 @@
 """Exports selected messages from scans, in the JSON Lines format that Warren can publish."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Extracts the searchable data from a scanned message, with personal data masked."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """Finds the field values that are typical of a failure."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

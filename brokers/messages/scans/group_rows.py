@@ -1,7 +1,5 @@
 """Saves and finds a scan's failure groups and their counts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final

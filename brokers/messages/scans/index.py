@@ -1,7 +1,5 @@
 """Defines the index of a queue scan, used to count and filter messages without loading their content."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from functools import cached_property
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Runs scan jobs and keeps stored scans up to date."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

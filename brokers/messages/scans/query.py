@@ -8,8 +8,6 @@ A search matches if a message contains it as typed, or if each of its terms matc
   value must be in the field, so that `order 306` doesn't find `total 306`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

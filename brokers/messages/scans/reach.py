@@ -1,7 +1,5 @@
 """Predicts how many of a queue's messages a scan will read, without reading any."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

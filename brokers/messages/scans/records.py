@@ -1,7 +1,5 @@
 """Defines the rows of a scan's index, and the values that they refer to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from typing import Final

@@ -3,8 +3,6 @@
 That happens when a failure mapping changes, or when a scan is analyzed again with a new grouping version.
 """
 
-from __future__ import annotations
-
 from django.db.models import Q
 
 from brokers.messages.content.reading import ContentReader

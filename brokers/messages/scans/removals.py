@@ -3,8 +3,6 @@
 Removals are detected from the replay logs and the archive, which cover the UI, the API and the CLI alike.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import lru_cache
 from hashlib import blake2b

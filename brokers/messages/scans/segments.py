@@ -1,7 +1,5 @@
 """Writes and reads the messages of a scan."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Listing messages and acting on them both use this code, so they always agree on which messages match.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from functools import cached_property

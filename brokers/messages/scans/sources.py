@@ -1,7 +1,5 @@
 """Reads a queue into the draft of a scan."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

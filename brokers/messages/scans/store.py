@@ -1,7 +1,5 @@
 """Stores queue scans in encrypted form, and defines their size limits and expiry time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import wraps

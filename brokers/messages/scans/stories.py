@@ -4,8 +4,6 @@ A message gets a new row each time it is archived, put back, or fails again afte
 message ID and body, and each is a step in the message's story.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Stores the searchable form of each segment: its messages' text, their field values, and the words in both."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A word that has few values in the group, such as a status code, tells variants a
 is shown as `…`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Holds a tap's messages until its viewer reads them, so that a slow viewer never slows the broker."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from typing import Final, NamedTuple

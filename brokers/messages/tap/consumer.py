@@ -3,8 +3,6 @@
 Every copy is consumed at once, because RabbitMQ counts a copy that it drops like a lost message.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core import clock

@@ -3,8 +3,6 @@
 A copy has the original body. Its headers have the original exchange, routing key and properties.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final, Literal
 

@@ -1,7 +1,5 @@
 """Describes what a tap shows and what it can't see, or what to do if tracing is off."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Final

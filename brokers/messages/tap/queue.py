@@ -1,7 +1,5 @@
 """The arguments of a tap's queue, and the policies that can override them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.rabbitmq.amqp.fields import Field, Table

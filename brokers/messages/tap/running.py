@@ -1,7 +1,5 @@
 """Runs a tap. One thread consumes, and another checks the source. Neither waits for the database or the viewer."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Decides when a tap unbinds for a while, because the broker is making copies that its viewer can't read."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core import clock

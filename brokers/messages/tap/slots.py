@@ -1,7 +1,5 @@
 """Limits the number of taps on a broker across all of Warren's processes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core.leases import Lease, acquire_lease

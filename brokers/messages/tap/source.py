@@ -1,7 +1,5 @@
 """Reads the watched queue or exchange, and its vhost's settings, from the management API."""
 
-from __future__ import annotations
-
 import secrets
 
 from brokers.messages.errors import TapError

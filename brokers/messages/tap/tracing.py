@@ -4,8 +4,6 @@ While a vhost is traced, RabbitMQ converts each message to AMQP 0-9-1, even if n
 of an AMQP 1.0 client whose message has a UUID property (measured on 4.0 and 4.3).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db.models import QuerySet

@@ -1,7 +1,5 @@
 """Lets undo copies expire once a user has answered that their consumers don't retry by publishing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from brokers.jobs.models import Job

@@ -3,8 +3,6 @@
 Different messages can have equal bodies, and a consumer can copy a replay's headers to the messages that it publishes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 

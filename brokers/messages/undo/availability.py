@@ -1,7 +1,5 @@
 """Decides whether a new job keeps undo copies, and explains that before it starts."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

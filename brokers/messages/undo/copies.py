@@ -6,8 +6,6 @@ If Warren sent a message without knowing whether its consumer can retry, the cop
 an unanswered copy neither expires nor is dropped until a user answers that question.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final

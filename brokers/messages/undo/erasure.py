@@ -1,7 +1,5 @@
 """Erases every copy that Warren has of the messages that a job removed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

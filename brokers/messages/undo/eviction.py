@@ -3,8 +3,6 @@
 All other copies stay until they expire. That includes a deletion's, and those that another job is about to use.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Finds and erases everything that Warren has stored of one message, through all its attempts in a vhost."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Reads undo copies for the job that puts them back or replays them again."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final

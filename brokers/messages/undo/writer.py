@@ -1,7 +1,5 @@
 """Writes a job's undo copies, and stops the job before it removes a message that it can't keep."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """Tells a backlog that keeps growing, although it is being consumed, from a burst that drains."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.metrics.consumer_states.queue_trends import Flags, Floats, QueueChanges

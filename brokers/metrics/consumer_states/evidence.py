@@ -1,7 +1,5 @@
 """The metrics that explain why a queue was given its consumer state, such as "stalled"."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

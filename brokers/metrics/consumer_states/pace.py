@@ -4,8 +4,6 @@ Two clocks run while messages make no progress: `away` while no client is there,
 compared with the pauses that are normal for the queue. Durations are in seconds.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Stores what was learned about each queue's pace, and answers how a queue is worked."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass

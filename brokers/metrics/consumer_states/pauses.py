@@ -1,7 +1,5 @@
 """Learns how long each queue's messages normally wait with no progress, without learning from outages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 
 import numpy as np

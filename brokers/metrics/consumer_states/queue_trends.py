@@ -3,8 +3,6 @@
 `brokers.metrics.consumer_states.state` uses these trends to decide each queue's consumer state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

@@ -4,8 +4,6 @@ States are evaluated only once per statistics interval. Metrics from the polls i
 evaluation.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import numpy as np

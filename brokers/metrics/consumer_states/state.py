@@ -8,8 +8,6 @@ One poll without acks is not enough to report a problem, unless the queue depth 
 statistics only every 5 s, so even a steady rate of 50 messages per second can show up as 50, 0, 100, 50.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 import numpy as np

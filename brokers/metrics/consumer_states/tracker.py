@@ -4,8 +4,6 @@ The tracking data is kept in the worker's memory. If it is missing or outdated, 
 Paces take up to days to learn, so they are also saved regularly.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """What owners and client libraries say about how queues are worked."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -8,8 +8,6 @@ Message counters can't be used for this, because the setting doesn't affect them
 interval).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ For streams, the publish count is inferred from the stream's growth. The logic t
 `brokers.metrics.counters.uncounted`. This module applies it to each snapshot and keeps its state between polls.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Defines RabbitMQ's statistics interval and a container for the queue counters from one poll."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -6,8 +6,6 @@ Warren reports the rates of the affected queues as unknown instead of zero.
 Detection is based on the per-node counters and on the protocols that each queue's consumers use.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field

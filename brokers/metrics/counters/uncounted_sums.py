@@ -4,8 +4,6 @@ These counters include only AMQP 0-9-1 traffic. They are treated as incomplete i
 traffic over other protocols.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Computes the `failure_state` and `failure_ratio` columns of a new snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import numpy as np

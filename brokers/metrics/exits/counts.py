@@ -1,7 +1,5 @@
 """Splits the messages that left each queue in a period by outcome."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Follows each queue whose messages vanish at once, until it is known whether they were consumed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from functools import cache, partial

@@ -3,8 +3,6 @@
 A state needs more evidence to begin than to continue, so that it doesn't flap.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Reads queue depths and counters from the polls around a moment."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 

@@ -9,8 +9,6 @@ Depths and counters are sampled up to 5 s apart, so a burst unbalances them for 
 readings removes that error, and leaves a true running total as it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

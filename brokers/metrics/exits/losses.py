@@ -4,8 +4,6 @@ The broker's counters are exact, but name no queue. A queue's shortfall names th
 blamed if its shortfall exceeds any sampling error, or if the broker's count can't be explained without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 

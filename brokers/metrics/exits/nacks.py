@@ -5,8 +5,6 @@ but so does a message that is in flight or part of a transaction. Missing confir
 queue that is full or down explains them.
 """
 
-from __future__ import annotations
-
 import re
 
 import msgspec

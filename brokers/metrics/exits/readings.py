@@ -3,8 +3,6 @@
 The readings come from stored snapshots, so every process sees the same ones, also after a restart.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Determines from queue definitions why messages can leave a queue without an ack, and where they go."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

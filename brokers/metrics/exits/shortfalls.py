@@ -3,8 +3,6 @@
 Sampling error moves a balance up and down, or shifts it by a few seconds of traffic. Real exits raise it for good.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

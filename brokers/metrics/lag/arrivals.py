@@ -7,8 +7,6 @@ per 10,000 queues.
 The totals are 32-bit integers that wrap around. Results are correct for queues that hold up to two billion messages.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """Estimates the values of queue counters for polls in which the counters were not fetched."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

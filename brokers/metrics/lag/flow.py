@@ -8,8 +8,6 @@ The two sources are combined as `depth = published - acknowledged + surplus`, wh
 the counters miss. The surplus is adjusted only when the reported depth contradicts this equation.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import numpy as np

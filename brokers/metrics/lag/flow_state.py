@@ -1,8 +1,6 @@
 """The per-queue counters and estimates that are kept between polls to estimate inflow and outflow."""
 # ruff: noqa: RUF009 - `_declare_array_field` returns a dataclass field
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the queues in which newer messages may be overtaking the oldest, so that counters underestimate the lag."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import numpy as np

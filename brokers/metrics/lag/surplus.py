@@ -4,8 +4,6 @@ The surplus is the net traffic that the counters missed. It is tracked as a rang
 If a reported depth is inconsistent with the range, more traffic must have been missed, and the range is reset.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -3,8 +3,6 @@
 The estimate is based on the queue's depth and the history of when messages arrived.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum

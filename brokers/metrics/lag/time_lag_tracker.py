@@ -5,8 +5,6 @@ stored. A new process builds its model from the last ten minutes of snapshots. T
 from the lag values saved in those snapshots.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Mapping, Sequence

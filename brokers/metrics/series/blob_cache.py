@@ -4,8 +4,6 @@ One page reads the same few of them for its tiles, its status and its charts. On
 expired objects, whose slots are never used again.
 """
 
-from __future__ import annotations
-
 import heapq
 import threading
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping

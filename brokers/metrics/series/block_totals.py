@@ -4,8 +4,6 @@ Most metrics rarely change, and a constant series is stored as a single number, 
 When this shortcut doesn't apply, callers fall back to reading every sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np

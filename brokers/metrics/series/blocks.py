@@ -11,8 +11,6 @@ A column of raw samples is named after its metric, and a rollup column is named 
 name is empty, counts the polls in which each object existed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache

@@ -11,8 +11,6 @@ A column of non-negative integers uses the smallest unsigned type that fits, and
 value. Other columns use float64, and NaN marks an unknown value.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Collection, Iterator, Mapping

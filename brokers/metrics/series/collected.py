@@ -3,8 +3,6 @@
 The collected metrics are NaN for all other queues. A broker without collected queues doesn't store them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

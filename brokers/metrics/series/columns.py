@@ -5,8 +5,6 @@ encoding or with pcodec. The positions of NaN values are stored in a bit mask. T
 can become 0.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 import threading

@@ -4,8 +4,6 @@ Each time window is written in one short transaction, so a crash leaves no parti
 Progress isn't tracked separately, because any snapshot still in the database has yet to be compacted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise, product

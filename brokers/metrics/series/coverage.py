@@ -1,7 +1,5 @@
 """Chooses which resolution to read for each part of a time range."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Computes current rates from recent snapshots, and matches up the same objects across snapshots."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any

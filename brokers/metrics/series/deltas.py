@@ -5,8 +5,6 @@ how far each step deviates from that median. Most deviations are zero or small. 
 high bytes are adjacent, which gives zstd long runs of zeros.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -3,8 +3,6 @@
 They are only displayed. History, rates, alerts and problem detection use the poll's complete snapshot.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

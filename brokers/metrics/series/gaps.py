@@ -4,8 +4,6 @@ It is a gap if the broker became unreachable in between, or if it is too long fo
 stopped.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """Stores synthetic metric history for the demo and for simulations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

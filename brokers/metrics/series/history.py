@@ -1,7 +1,5 @@
 """Reads a broker's stored metric history for a time range, a batch of objects at a time."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads a time range of metric history at one resolution, from compacted blocks and raw snapshots."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

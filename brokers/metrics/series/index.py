@@ -1,7 +1,5 @@
 """Lists a broker's stored snapshots and history periods, without their contents."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

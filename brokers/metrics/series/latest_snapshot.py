@@ -4,8 +4,6 @@ Each web process decodes a snapshot once, then serves all pages and live updates
 are immutable, so the data can't change while a page is being rendered.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from bisect import bisect_left

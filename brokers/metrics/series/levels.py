@@ -1,7 +1,5 @@
 """The resolutions at which metric history is stored, from raw polls to hourly rollups."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS

@@ -3,8 +3,6 @@
 Each merged window replaces the original ones in a single transaction.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

@@ -10,8 +10,6 @@ There are three types of metric:
 Metrics that are derived from these are defined in brokers.metrics.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Models for time-series storage: per-poll snapshots, compacted history and maintenance state."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

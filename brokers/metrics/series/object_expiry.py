@@ -5,8 +5,6 @@ expired. An object that existed for less than an hour is purged sooner, two days
 objects are never reused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Reconstructs snapshots of past times from stored history."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

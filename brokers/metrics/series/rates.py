@@ -1,7 +1,5 @@
 """Computes per-second rates from counters. Rates are unknown across counter resets and gaps."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """Reads stored metrics as time series, either for each object or summed across objects."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Reduces snapshots to the columns and points that current rates and sparklines need, to save memory."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Retention settings for each resolution, disk usage estimates, and expiry of old history."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 

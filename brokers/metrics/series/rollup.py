@@ -1,7 +1,5 @@
 """Builds 1-minute, 10-minute and hourly rollups, each from the next finer resolution."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -4,8 +4,6 @@ A sample is either one poll or a rollup of one minute, ten minutes or one hour. 
 points.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

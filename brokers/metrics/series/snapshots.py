@@ -4,8 +4,6 @@ The cache needs no invalidation, because snapshots never change. To save memory,
 dtypes, typically one or two bytes per value.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import threading

@@ -3,8 +3,6 @@
 Every write is one short atomic transaction.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The ORM takes longer to build these queries than the database takes to run them.
 third of the time of a typical read, and half of the time for which the write lock was held.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 

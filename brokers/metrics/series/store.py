@@ -1,7 +1,5 @@
 """Stores and loads individual snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from brokers.core import clock

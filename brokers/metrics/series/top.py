@@ -1,7 +1,5 @@
 """Ranks objects by a stored metric over a time range."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal

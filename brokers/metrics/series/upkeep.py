@@ -5,8 +5,6 @@ so a killed process loses no completed work. If two processes run at once, the s
 written and stops.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 

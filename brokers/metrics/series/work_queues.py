@@ -1,7 +1,5 @@
 """Looks up whether a queue is a work queue, for code that knows only the queue's name."""
 
-from __future__ import annotations
-
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject

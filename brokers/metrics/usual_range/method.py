@@ -7,8 +7,6 @@ are discarded first, so that one incident or holiday doesn't widen the range.
 The 90-minute margin absorbs late-starting jobs and daylight saving time changes, so no time zone is needed.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

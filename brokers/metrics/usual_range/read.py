@@ -1,7 +1,5 @@
 """Reads the usual range of metrics from the 10-minute rollups."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache, partial

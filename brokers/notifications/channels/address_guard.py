@@ -4,8 +4,6 @@ Otherwise, anyone who can edit a channel could make Warren call internal service
 address, never the hostname, and `channels.outgoing` connects to that same address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 

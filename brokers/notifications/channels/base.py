@@ -1,7 +1,5 @@
 """Base classes shared by all channel types."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Annotated, Any

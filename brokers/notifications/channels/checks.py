@@ -1,7 +1,5 @@
 """Validation helpers shared by several channel types."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from urllib.parse import SplitResult, urlsplit

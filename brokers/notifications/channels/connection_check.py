@@ -1,7 +1,5 @@
 """Checks whether an HTTP receiver is reachable, without sending a request, and names the setting to change."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

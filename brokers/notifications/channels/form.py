@@ -5,8 +5,6 @@ changes, its secrets must be entered again. This stops a user from stealing a pa
 own host.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

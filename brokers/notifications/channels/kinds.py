@@ -1,7 +1,5 @@
 """The registry of channel types."""
 
-from __future__ import annotations
-
 from brokers.notifications.channels import alertmanager, apprise, email, webhook
 from brokers.notifications.channels.base import ChannelKind
 

@@ -4,8 +4,6 @@ Each request is limited to ten seconds and 64 kB of response data, and may only 
 that restriction from being bypassed, the hostname is resolved only once, and redirects are ignored.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl

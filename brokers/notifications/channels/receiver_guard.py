@@ -1,7 +1,5 @@
 """Applies the address guard to direct connections, and to requests through the outbound proxy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """Creates, updates and deletes channels. All settings are encrypted, since URLs can hold secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec

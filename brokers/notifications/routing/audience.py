@@ -1,7 +1,5 @@
 """Finds the teams that a problem affects, and the routes to their channels."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Sequence
 from functools import cached_property
 

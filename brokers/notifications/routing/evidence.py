@@ -3,8 +3,6 @@
 A problem's evidence is each of its alerts, and what Warren detected without a rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Decides which recipients of one broker are notified now."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 

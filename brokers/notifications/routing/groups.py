@@ -1,7 +1,5 @@
 """Decides which recipients share a notification: those of one rule, one incident or one storm."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

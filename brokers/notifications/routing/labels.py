@@ -4,8 +4,6 @@ Alertmanager identifies an alert by its labels, so a recipient keeps those of it
 That includes the names of the rule and the broker, which can be renamed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace

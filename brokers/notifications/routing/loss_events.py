@@ -1,7 +1,5 @@
 """Lets the notification about a deleted or purged queue replace the "Ended" of that queue's problems."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

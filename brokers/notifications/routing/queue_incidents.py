@@ -1,7 +1,5 @@
 """Decides whether a symptom of a failing queue is news to a channel that was already notified about the queue."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Keeps a broker's `Recipient` rows in step with its open problems and their routes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ An example is an alert on a backlog that a batch job clears every half hour. The
 longer than it usually does.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Sends "resolved" notifications to the channels that were notified about a problem."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

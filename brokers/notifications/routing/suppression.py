@@ -1,7 +1,5 @@
 """Suppresses a notification for a channel that already got the same problem or its cause."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator

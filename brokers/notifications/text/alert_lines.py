@@ -1,7 +1,5 @@
 """Describes firing alerts in a notification."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 The timeline includes the audit log, which belongs to the dashboard. A setting therefore names its reader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

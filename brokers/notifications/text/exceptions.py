@@ -3,8 +3,6 @@
 The stored notification never contains them, so the channel's current setting and the current masking rules apply.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from brokers.messages.scans.group_rows import find_scanned_group

@@ -1,7 +1,5 @@
 """Builds a notification that is enough to act on: the evidence, the nearest changes, advice and the owner."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 import hashlib

@@ -1,7 +1,5 @@
 """The layout that all notifications share."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Builds the message that is sent if the detailed one fails. It reads only the public URL, and shares no formatting."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from django.urls import reverse

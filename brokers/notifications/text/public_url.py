@@ -4,8 +4,6 @@ An administrator can change the stored origin in the browser, so nothing that gr
 passkeys and invitations read only `settings.PUBLIC_URL`.
 """
 
-from __future__ import annotations
-
 from django.conf import settings
 
 from brokers.alerts.models import PublicUrl

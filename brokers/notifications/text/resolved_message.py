@@ -1,7 +1,5 @@
 """Builds the message about problems and alerts that are over. It says "Resolved" only if they recovered."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

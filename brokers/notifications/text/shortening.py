@@ -3,8 +3,6 @@
 The list of objects is shortened first, then the details below it, and then long texts. The links go last.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Detects stuck consumers and looks up client names during a definitions refresh."""
 
-from __future__ import annotations
-
 import contextlib
 import zlib
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """Manual overrides for dead-letter queue detection."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

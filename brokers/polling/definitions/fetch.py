@@ -1,7 +1,5 @@
 """Fetches a broker's definitions with sequential requests, within an overall time and size limit."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Recognizes from a broker's definitions and consumers which client library works each queue."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from brokers.polling.definitions.clients import get_channel_key

@@ -1,7 +1,5 @@
 """Converts a broker's node list to the details stored in the registry."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

@@ -1,7 +1,5 @@
 """Converts a broker's definitions to the object details stored in the registry."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType

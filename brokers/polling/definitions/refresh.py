@@ -4,8 +4,6 @@ Refreshes run separately from metric polls, so a slow refresh never delays a pol
 transactions so that polls don't have to wait for the database.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Updates the remembered positions of stream consumers during a definitions refresh."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections import Counter, defaultdict

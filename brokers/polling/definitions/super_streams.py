@@ -1,7 +1,5 @@
 """Finds the streams that are partitions of a super stream."""
 
-from __future__ import annotations
-
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.registry.slots import ObjectName
 

@@ -1,7 +1,5 @@
 """Runs requests concurrently in threads with a shared deadline, and records the cost of each."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection

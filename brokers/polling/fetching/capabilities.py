@@ -1,7 +1,5 @@
 """Detects a broker's capabilities. `capability_cache` decides when to repeat the detection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

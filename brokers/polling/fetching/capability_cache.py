@@ -5,8 +5,6 @@ a failed poll, a node restart, a plugin change or an upgrade. Cheap checks, such
 more often.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Hands over a scrape's queue depths before its slower requests have finished."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any

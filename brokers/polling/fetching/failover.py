@@ -4,8 +4,6 @@ To protect the password, Warren connects only to the management listeners report
 uses the scheme and TLS settings of the configured URL. Loopback addresses reported by a remote broker are skipped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

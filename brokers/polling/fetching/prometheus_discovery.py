@@ -1,7 +1,5 @@
 """Locates each node's Prometheus endpoint and identifies nodes that have none."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 import msgspec

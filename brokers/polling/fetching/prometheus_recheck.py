@@ -4,8 +4,6 @@ Every Prometheus response contains the cluster ID, so a changed Prometheus endpo
 API reports no ID, so the verification is repeated every minute, and whenever a node's start time changes.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

@@ -5,8 +5,6 @@ cluster, or immediately if its nodes have new names and started after the old cl
 alternates, nothing is stored, because a queue list doesn't show which cluster it came from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 

@@ -1,7 +1,5 @@
 """Executes a poll plan. Nodes are scraped concurrently, so a dead node can't block the others."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence

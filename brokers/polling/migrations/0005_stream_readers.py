@@ -1,7 +1,5 @@
 """Who reads which stream, and how far behind its end."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

@@ -3,8 +3,6 @@
 Temporary queues come and go all day, so they wait for the next regular refresh.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

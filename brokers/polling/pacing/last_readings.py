@@ -1,7 +1,5 @@
 """Tracks when each group of metrics was last fetched from a broker, and with what result."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 import msgspec

@@ -3,8 +3,6 @@
 Prometheus is preferred because it is much cheaper. See "Cost to the broker" in benchmarks/README.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

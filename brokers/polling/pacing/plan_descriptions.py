@@ -1,7 +1,5 @@
 """Describes a poll plan and explains why metrics are unavailable or collected less often."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Intervals depend on the broker's settings and its number of objects. Response ti
 reflect how busy the machines are. For the cost of each request, see "Polling" in benchmarks/README.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

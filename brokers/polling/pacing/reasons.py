@@ -1,7 +1,5 @@
 """Explains why metrics are currently unavailable."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from brokers.metrics.series.codec import Snapshot

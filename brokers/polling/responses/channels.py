@@ -3,8 +3,6 @@
 Channel data is fetched only when the broker's definitions are refreshed, not in every poll.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping
 from functools import partial

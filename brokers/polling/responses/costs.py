@@ -1,7 +1,5 @@
 """Poll costs: the duration and size of each request, CPU time and storage latency."""
 
-from __future__ import annotations
-
 import msgspec
 
 

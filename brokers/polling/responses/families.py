@@ -1,7 +1,5 @@
 """Maps Warren's metric names to RabbitMQ's Prometheus metric families."""
 
-from __future__ import annotations
-
 DEAD_LETTERED = "rabbitmq_global_messages_dead_lettered_"
 # The dead-letter reasons that RabbitMQ has counters for.
 REASONS = ("rejected", "expired", "maxlen", "delivery_limit")

@@ -1,7 +1,5 @@
 """Converts management API responses to arrays of metric values."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 RabbitMQ counts this traffic per node but not per queue. See brokers.metrics.counters.uncounted.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable

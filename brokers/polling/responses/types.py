@@ -1,7 +1,5 @@
 """Types for the raw data that a poll fetches from a broker."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ Unreported values are NaN, never zero. If a node doesn't respond, its queues hav
 total that includes them. Message totals are also unknown if they include a queue on a stopped node.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

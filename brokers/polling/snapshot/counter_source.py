@@ -1,7 +1,5 @@
 """Types that record which API reported a snapshot's counters, and the counters' previous values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

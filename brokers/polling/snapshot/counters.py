@@ -10,8 +10,6 @@ since the baseline, which is the last snapshot for which every node responded. T
 After a change of source, the increase is unknown. Totals then restart at zero, so that rates have a gap, not a dip.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Detects broker-level changes between two polls and describes them as events."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

@@ -5,8 +5,6 @@ this requires each node's earlier values, which are cached in memory. Without th
 lower bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Each process has its own cache, keyed by the raw label bytes.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Builds a snapshot's queue table, taking gauges from each queue's leader and summing counters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -4,8 +4,6 @@ The cache is keyed by each array's identity, not its content, so callers must re
 them. Unused entries expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Accounts for Warren's live taps in a snapshot. Their queues have no IDs, so they are in no table."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Finds queues that can't report their depth. Any total that includes such a queue is unknown."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 

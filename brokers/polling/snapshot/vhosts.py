@@ -4,8 +4,6 @@ A vhost's delivery counters are summed from its queues, and its publish counters
 are unavailable, the management API's vhost counters are used.
 """
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -1,7 +1,5 @@
 """Publishes a poll's queue depths while its slower metrics are still being fetched."""
 
-from __future__ import annotations
-
 from brokers.metrics.series.early_depths import encode_early_depths
 from brokers.polling.fetching.prometheus_recheck import has_start_time_changed
 from brokers.polling.models import PollState

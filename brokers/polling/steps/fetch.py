@@ -1,7 +1,5 @@
 """Poll step 1: check the broker's capabilities, plan the requests and make them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Poll step 3: build the snapshot, including consumer lag and consumer states."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Poll step 2: update the broker's cached capabilities from its responses."""
 
-from __future__ import annotations
-
 from brokers.polling.fetching.capability_cache import find_urls_that_reach_wrong_node, update_capabilities_after_poll
 from brokers.polling.pacing import reasons
 from brokers.polling.pacing.poll_schedule import Tier

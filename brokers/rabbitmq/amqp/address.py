@@ -1,7 +1,5 @@
 """Finds a broker's AMQP listener and the credentials to use with it."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """An AMQP 0-9-1 channel, which sends methods and buffers incoming deliveries, returns and confirms."""
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 from collections.abc import Callable, Collection, Iterable

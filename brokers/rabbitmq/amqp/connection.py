@@ -5,8 +5,6 @@ deliveries, confirms and returned messages are buffered on their channel. They a
 or a call to `process_events()` or `process_io()`.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each function reads the table in `data[start:end]`. A raw value is a type code f
 returned by `fields.encode_value`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Container
 from typing import Final

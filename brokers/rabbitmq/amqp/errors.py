@@ -1,7 +1,5 @@
 """Builds errors, each with a message and a suggested fix, for AMQP channel and connection failures."""
 
-from __future__ import annotations
-
 import re
 
 from brokers.rabbitmq.errors import (

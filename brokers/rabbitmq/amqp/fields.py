@@ -5,8 +5,6 @@ AMQP specification: `l` and `L` are both signed 64-bit integers, and `s` is a 16
 because Python clients lose type information. For example, pika turns a double into an integer.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

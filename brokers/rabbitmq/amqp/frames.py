@@ -3,8 +3,6 @@
 Bodies and properties are passed through as bytes, which preserves header types (see `fields`).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from functools import lru_cache

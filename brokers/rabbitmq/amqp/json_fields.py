@@ -1,7 +1,5 @@
 """Converts header fields to and from JSON, such as `{"type": "int32", "value": 3}`, without loss."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import math

@@ -4,8 +4,6 @@ Throughout Warren, `properties: bytes` is the wire format: two bytes of property
 properties that are present.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection, Container, Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ looks like `"x-try": {"type": "int32", "value": 3}`. Text that is not valid UTF-
 round trip through JSON preserves every byte.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Container, Mapping

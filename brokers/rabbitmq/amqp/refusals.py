@@ -4,8 +4,6 @@ A channel handles messages in order and discards everything after the one that i
 been delivered, because their confirms are lost when the channel closes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """SASL sign-in for AMQP 0-9-1 and 1.0, with a password or token (PLAIN) or a certificate (EXTERNAL)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 

@@ -9,8 +9,6 @@ API, in one of three ways (tested on RabbitMQ 3.10 and 4.3):
 - By a nonce in the connection's client properties. This takes up to 5 s, and fails if statistics are disabled.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 import time

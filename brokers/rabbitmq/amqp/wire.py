@@ -1,7 +1,5 @@
 """Socket I/O for an AMQP connection, including frame dispatch and heartbeats."""
 
-from __future__ import annotations
-
 import select
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Encodes and decodes AMQP 1.0 types."""
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from io import BytesIO

@@ -3,8 +3,6 @@
 Every call can raise BrokerError.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import struct

@@ -3,8 +3,6 @@
 Shell commands are left out for hosted brokers, where the user has no shell access.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Permissions are tested on objects that don't exist, so nothing is read, publishe
 permissions before they look up the object, so a "not found" error proves that the user has the permission.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ Each check reports a status and a suggested fix. After a failure, the remaining 
 nothing on the broker and has an overall timeout.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

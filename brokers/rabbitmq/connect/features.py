@@ -1,7 +1,5 @@
 """The last check of the connection test, which reports which features work with the credentials."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Performs a standalone TLS handshake to inspect a server's protocol and certificate."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Detects when a management URL points to the wrong port, so that the error message can say so."""
 
-from __future__ import annotations
-
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http import tls

@@ -4,8 +4,6 @@ The levels are shown in the broker form, the connection test and docs/guides/sta
 of the docs, run `python -m brokers.rabbitmq.connect.permission_levels`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A failed check is critical if the user entered the Prometheus URL. If Warren dis
 only a warning, because Warren can poll the management API instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Checks the OAuth 2 token during the connection test."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from brokers.core import clock

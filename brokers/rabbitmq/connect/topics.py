@@ -4,8 +4,6 @@ RabbitMQ checks them only for an exchange that exists. The test therefore publis
 commits, and removes a binding that doesn't exist. A random routing key stands for all keys.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Completes a management URL that a user typed without a scheme, or pasted from the management UI."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """Builds the results of the connection test, each with a status, a message and a suggested fix."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Summarizes each of a broker's client connections by adding up the metrics of its channels."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Closes a client connection through the management API."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from http import HTTPStatus
 

@@ -1,7 +1,5 @@
 """Derives what happened to a channel's published messages from its statistics."""
 
-from __future__ import annotations
-
 import math
 
 from brokers.rabbitmq.management.channels import ChannelInfo, get_current_rate

@@ -1,7 +1,5 @@
 """Detects consumers that hold messages without acknowledging them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Narrows down which queues could take part in dead-lettering when a vhost's routes can't be followed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings

@@ -5,8 +5,6 @@ latest first, while 3.10 reverses the older entries each time it dead-letters th
 these headers, so malformed values are ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ RabbitMQ 3.10 to 4.3 silently drop a dead-lettered message if the exchange is mi
 also drop a message that cycles back to a queue without ever being rejected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Set
 from enum import StrEnum
 from typing import Any

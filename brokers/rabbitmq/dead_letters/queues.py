@@ -7,8 +7,6 @@ Dead-letter queues can't be recognized by name alone. In a sample of 77 real def
 queues that were named like dead-letter queues, and three had dead-letter queues with ordinary names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Traces the routes of dead-lettered messages through a vhost, hop by hop."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -4,8 +4,6 @@ Such queues should not be treated as dead-letter queues. An example is an audit 
 of every message, including those that are dead-lettered for a retry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Set
 
 from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings

@@ -1,7 +1,5 @@
 """Compares a definitions file with a broker, based on how RabbitMQ would import each record."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace

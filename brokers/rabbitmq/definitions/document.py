@@ -1,7 +1,5 @@
 """Parses a definitions document into normalized records and a list of skipped entries."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Exports definitions, adding the details that some RabbitMQ versions omit from their own export."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from http import HTTPStatus

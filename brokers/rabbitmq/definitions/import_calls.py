@@ -1,7 +1,5 @@
 """Sends records to RabbitMQ's definitions import endpoint."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus

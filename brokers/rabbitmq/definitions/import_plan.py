@@ -4,8 +4,6 @@ Most records are imported in batches. Changing a policy or deleting an object ca
 are checked and applied one at a time.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The sections of a definitions file, and the keys that RabbitMQ reads from each record."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Converts the records in a definitions file to flat settings that can be compared and displayed."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Handles the tags, passwords and password hashes of users in a definitions file."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -4,8 +4,6 @@ RabbitMQ 3.10 and 4.3 respond with status 401, as they do for a wrong password. 
 permission or the vhost, so this module infers them from the request.
 """
 
-from __future__ import annotations
-
 from urllib.parse import unquote, urlsplit
 
 from brokers.rabbitmq.endpoint import Endpoint

@@ -1,7 +1,5 @@
 """A pooled HTTP client for brokers, with limits on duration, response size and redirects."""
 
-from __future__ import annotations
-
 import re
 import time
 from base64 import b64encode

@@ -3,8 +3,6 @@
 urllib3 has no public hook for opening the socket, so these classes implement all of `connect`, including the tunnel.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Callable, Mapping

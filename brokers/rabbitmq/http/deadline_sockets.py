@@ -4,8 +4,6 @@
 stores the deadline of its current request, and no socket operation waits beyond that deadline.
 """
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import os

@@ -1,7 +1,5 @@
 """Converts exceptions from requests, urllib3, ssl and the operating system to BrokerErrors."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import ssl

@@ -4,8 +4,6 @@ Authlib's session sends the secret in only one way, so users would have to know 
 `test_client_secret_is_posted_if_basic_auth_is_refused`.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from base64 import b64encode, urlsafe_b64decode

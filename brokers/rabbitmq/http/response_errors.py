@@ -1,7 +1,5 @@
 """Converts error responses and unexpected responses from the management API to typed exceptions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Each request has a deadline and a size limit, and never goes to a cloud metadata address. Cookies aren't stored.
 """
 
-from __future__ import annotations
-
 import ssl
 import zlib
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Uses an OAuth 2 token's claims to explain why RabbitMQ rejected it, since RabbitMQ gives no reason."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.rabbitmq.errors import ErrorKind, UnauthorizedError, quote_name
 from brokers.rabbitmq.http.oauth import decode_jwt_claims, get_token_expiry

@@ -1,7 +1,5 @@
 """Builds TLS contexts from PEM text, and converts TLS failures to readable errors."""
 
-from __future__ import annotations
-
 import re
 import ssl
 import tempfile

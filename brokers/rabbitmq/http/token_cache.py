@@ -4,8 +4,6 @@ Authlib's session renews inside a request, so a provider's outage would fail pol
 `test_cached_token_is_used_while_the_provider_is_down`.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

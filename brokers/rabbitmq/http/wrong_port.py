@@ -1,7 +1,5 @@
 """Errors for a port that serves something other than the management API."""
 
-from __future__ import annotations
-
 from brokers.rabbitmq.errors import ErrorKind, ResponseError, TLSError, truncate_as_single_line
 
 _ENTER = "Enter the management port: by default 15672, or 15671 with https://."

@@ -3,8 +3,6 @@
 Each library has one module, which defines a `base.Library` and is listed in `catalog.LIBRARIES`.
 """
 
-from __future__ import annotations
-
 from brokers.rabbitmq.libraries.base import Failure, UnreplayableError
 from brokers.rabbitmq.libraries.catalog import find_retry_queues, read_message
 from brokers.rabbitmq.libraries.failures import (

@@ -1,7 +1,5 @@
 """The values with which a library describes the permissions that its clients need."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Set
 from typing import Final, NamedTuple

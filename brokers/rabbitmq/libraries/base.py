@@ -1,7 +1,5 @@
 """The values that every library module works with. Messages are untrusted, so any part may be missing or malformed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple

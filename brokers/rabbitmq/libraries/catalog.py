@@ -1,7 +1,5 @@
 """The list of libraries, and the recognition of their messages and queues."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Celery (Python) rejects a failed task without recording the exception."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

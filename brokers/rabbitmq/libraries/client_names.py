@@ -1,7 +1,5 @@
 """Splits queue names into prefixes, and removes the generated parts of connection names."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

@@ -3,8 +3,6 @@
 Each retry adds the traceback and a counter to the body's options, and drops all headers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

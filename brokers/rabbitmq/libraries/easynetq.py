@@ -3,8 +3,6 @@
 Like `Hosepipe retry`, a replay publishes the wrapped body with the wrapped properties.
 """
 
-from __future__ import annotations
-
 import base64
 import decimal
 import re

@@ -1,7 +1,5 @@
 """Reads why and where a message failed, and undoes what its library changed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

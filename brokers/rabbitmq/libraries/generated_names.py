@@ -1,7 +1,5 @@
 """Recognizes the generated parts of queue and exchange names. Names that differ only in these parts are a family."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """Common names in applications' own error handling. A replay keeps these headers and fields."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.rabbitmq.dead_letters.deaths import Origin

@@ -1,7 +1,5 @@
 """Rebuilds the AMQP properties that a library saved as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

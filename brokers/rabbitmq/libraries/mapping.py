@@ -1,7 +1,5 @@
 """Reads a failure from the headers and body fields that a user has named, for an application's own conventions."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """MassTransit (.NET) moves a message to `QUEUE_error` or `QUEUE_skipped`, with headers about the fault and the host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 from urllib.parse import unquote

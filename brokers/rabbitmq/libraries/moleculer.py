@@ -1,7 +1,5 @@
 """Moleculer Channels (Node.js). Each consumer group has the queue `GROUP.CHANNEL`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.rabbitmq.dead_letters.deaths import Origin

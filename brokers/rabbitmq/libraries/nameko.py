@@ -1,7 +1,5 @@
 """Nameko (Python) names its queues and exchanges after its services."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

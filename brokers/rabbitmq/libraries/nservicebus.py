@@ -1,7 +1,5 @@
 """NServiceBus (.NET). Like ServiceControl's retry, a replay removes the failure headers and the retry counters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """oslo.messaging (OpenStack) declares a queue for each notification level when it first sends at that level."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Edits the output of PHP's `serialize` as bytes, without creating any object."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Rascal rejects a message marked `immediateNack` without calling the handler, unl
 since been dead-lettered. It then clears the mark. Publishing `x-death` is unsafe, so a replay clears the mark itself.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, decode_value, find_field

@@ -3,8 +3,6 @@
 If `rbs2-delivery-count` is at the limit, Rebus returns the message there without calling the handler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

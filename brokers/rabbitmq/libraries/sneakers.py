@@ -4,8 +4,6 @@ A JSON report holds the error and the properties. The report is either the `retr
 the body, with the original body and properties in base64. Retries are counted in `x-death`.
 """
 
-from __future__ import annotations
-
 import base64
 from typing import Any, Final
 

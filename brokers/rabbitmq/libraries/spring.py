@@ -3,8 +3,6 @@
 `RepublishMessageRecoverer` and the binder's `republishToDlq` record the exchange and routing key, but not the queue.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

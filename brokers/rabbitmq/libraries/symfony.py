@@ -7,8 +7,6 @@ A replay removes the stamps that the failure added. If a message with a `SentToF
 discards it. `HandledStamp` stays, so that handlers that succeeded don't run again, as with `messenger:failed:retry`.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import datetime as dt

@@ -1,7 +1,5 @@
 """Parses the times that libraries record, into Unix seconds."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the exception in a stack trace or an error message."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

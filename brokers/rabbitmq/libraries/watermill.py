@@ -1,7 +1,5 @@
 """Watermill (Go). Its poison queue middleware records the topic, which is a fanout exchange or a queue."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.rabbitmq.dead_letters.deaths import Origin

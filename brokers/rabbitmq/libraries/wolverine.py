@@ -1,7 +1,5 @@
 """Wolverine (.NET) either rejects a failed message, or republishes it with diagnostic headers."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import unquote
 

@@ -1,7 +1,5 @@
 """The ways in which a queue can be worked, and the queues whose library reveals the way."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Sends GET requests to the management API, decodes the responses, and diagnoses errors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Self
 

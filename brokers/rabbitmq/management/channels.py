@@ -1,7 +1,5 @@
 """Structs for channels and connections in the management API. Missing fields are None."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

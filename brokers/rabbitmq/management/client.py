@@ -1,7 +1,5 @@
 """A read-only client for RabbitMQ's management API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 

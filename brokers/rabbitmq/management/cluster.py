@@ -1,7 +1,5 @@
 """Structs for node details, health checks and other cluster information in the management API."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from brokers.rabbitmq.management.structs import ApiStruct, MaybeDict

@@ -4,8 +4,6 @@ The broker's JSON has quirks, such as `"auto_delete": "undefined"`, "infinity" i
 One bad field must not invalidate a whole list, so only the fields that don't match their types are dropped.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cache

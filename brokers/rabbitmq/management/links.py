@@ -1,7 +1,5 @@
 """Converts the status of shovels and federation links to a common `Link` type."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The data comes from the rabbitmq_stream_management plugin, which doesn't list a stream's AMQP consumers.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.rabbitmq.management.channels import ConnectionRef

@@ -1,7 +1,5 @@
 """Structs for the management API responses that Warren reads. Missing or invalid fields are None."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

@@ -4,8 +4,6 @@ Duplicates occur during a network partition: a node on the minority side can lis
 of the entries marked as down.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.rabbitmq.management.structs import Exchange, Node, Queue, Vhost

@@ -1,7 +1,5 @@
 """Builds and validates the URLs of RabbitMQ's management API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from urllib.parse import quote, urlencode
 

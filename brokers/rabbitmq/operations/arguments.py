@@ -4,8 +4,6 @@ A queue type doesn't count as supporting an argument if it accepts the argument 
 can also be set in a policy, without the `x-` prefix.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Builds and sends the management API requests for operations such as deleting a queue."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Finds the objects that RabbitMQ deletes along with a queue, exchange or binding."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from brokers.rabbitmq.errors import ForbiddenError, UnauthorizedError

@@ -1,7 +1,5 @@
 """Builds and patches the JSON bodies that are used to edit or restore RabbitMQ objects."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Container, Mapping
 from copy import deepcopy

@@ -3,8 +3,6 @@
 A field's name is also its key in RabbitMQ's JSON, unless the field sets `key`.
 """
 
-from __future__ import annotations
-
 from brokers.rabbitmq.operations.operation import Field, FieldKind
 
 VHOST = Field(name="vhost", label="Vhost")

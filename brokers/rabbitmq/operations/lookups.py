@@ -3,8 +3,6 @@
 For most other objects, a GET request to the URL that changes the object is enough.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

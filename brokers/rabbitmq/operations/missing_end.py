@@ -1,7 +1,5 @@
 """Finds out whether the source or the destination is missing when creating a binding returns 404."""
 
-from __future__ import annotations
-
 from difflib import get_close_matches
 
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError

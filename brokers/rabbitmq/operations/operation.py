@@ -1,7 +1,5 @@
 """Classes that describe management API operations, such as declaring a queue, and their inputs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

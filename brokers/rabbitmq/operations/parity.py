@@ -1,8 +1,6 @@
 """Generates docs/reference/parity.md, which lists Warren's equivalents of management UI and rabbitmqadmin features."""
 
 # ruff: noqa: E501  # lines of a Markdown page
-from __future__ import annotations
-
 from brokers.rabbitmq.operations.table import OPERATIONS
 
 _HEAD = """\

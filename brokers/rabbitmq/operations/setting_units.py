@@ -1,7 +1,5 @@
 """Converts typed queue arguments and policy values, such as a TTL of `1h`, to what RabbitMQ expects."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Defines the operations that Warren can perform through the management API of RabbitMQ 3.10 to 4.3."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from brokers.rabbitmq.operations.fields import (

@@ -1,7 +1,5 @@
 """Works out how to undo an operation, based on the object's state before the change."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from typing import Any

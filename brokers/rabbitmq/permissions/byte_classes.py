@@ -3,8 +3,6 @@
 Those versions use PCRE 8 and treat bytes as Latin-1. The definitions come from testing every byte on OTP 25 and 27.
 """
 
-from __future__ import annotations
-
 import string
 from collections.abc import Iterable
 from typing import Final

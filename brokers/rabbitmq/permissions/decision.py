@@ -3,8 +3,6 @@
 The rules were verified for each operation against every tested RabbitMQ version (see tests/access).
 """
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Matches permission regexes against resource names in the same way as RabbitMQ."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Audits RabbitMQ permissions for excessive access and for likely mistakes in their regexes."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

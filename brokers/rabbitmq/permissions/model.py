@@ -3,8 +3,6 @@
 The data comes from a definitions file or the management API. Password hashes are never loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ Erlang versions before OTP 28 use PCRE 8 with Latin-1 character tables, and late
 behaves differently on the broker is rewritten. If that isn't possible, UndecidableError is raised.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Parses requests to check whether a RabbitMQ user may connect or perform an AMQP 0-9-1 operation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Works out which names a permission regex reaches, however the regex is spelled."""
 
-from __future__ import annotations
-
 import re
 import time
 from bisect import bisect_left

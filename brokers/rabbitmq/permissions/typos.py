@@ -3,8 +3,6 @@
 Any character is valid in a name, so a repair is skipped if an existing name shows that the regex is deliberate.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Previews a policy change: which queues and exchanges switch policies, and which settings change."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

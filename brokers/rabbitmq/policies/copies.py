@@ -1,7 +1,5 @@
 """Recognizes the policies that remove a queue's delivery limit, and finds the source of one that is a copy."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ therefore keeps every key and only adds others. It may raise a delivery limit, w
 value is replaced only if the caller has checked that nothing depends on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 

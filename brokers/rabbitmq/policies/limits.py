@@ -1,7 +1,5 @@
 """Finds the queues that could lose messages because a policy change lowers their limits."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

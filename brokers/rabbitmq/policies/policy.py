@@ -5,8 +5,6 @@ on the setting and the queue type. These precedence rules come from testing Rabb
 comment cites RabbitMQ's source code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any

@@ -4,8 +4,6 @@ After a policy change, a queue's statistics keep the old policy and limits for s
 predicts them from the vhost's policies. Before reading a quorum queue, use `apply_reported_policy` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

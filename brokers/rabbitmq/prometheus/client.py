@@ -4,8 +4,6 @@ The client checks that each response comes from the expected node. Otherwise, a 
 mix up the metrics of different nodes.
 """
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections.abc import Callable, Collection, Iterable

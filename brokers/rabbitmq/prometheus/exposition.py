@@ -4,8 +4,6 @@ It parses a 12 MB response in 57 ms, while prometheus_client needs about 2 s. Th
 metric's lines with a single regular expression. Metrics with unusual formatting fall back to line-by-line parsing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A metric's lines are normally consecutive, so only a few positions need checking
 makes parsing a 12 MB response two to four times slower.
 """
 
-from __future__ import annotations
-
 import re
 
 # The offsets of the newline before a run of lines and of the newline that ends the run.

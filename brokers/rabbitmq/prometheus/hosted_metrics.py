@@ -6,8 +6,6 @@ They are modeled on these pages:
 - https://www.cloudamqp.com/blog/scraping-prometheus-metrics.html
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from functools import partial

@@ -8,8 +8,6 @@ In the benchmark `poll_cpu`, this cuts a poll's CPU time by 25 to 50% if 1% of 1
 if half of them do.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Collection, Iterable, Iterator, Mapping

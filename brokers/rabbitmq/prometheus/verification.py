@@ -8,8 +8,6 @@ without delay. Warren reads the counter from Prometheus, from the management API
 APIs describe the same node, the second value is between the other two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, auto

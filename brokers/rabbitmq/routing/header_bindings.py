@@ -8,8 +8,6 @@ This loses some detail: nested numbers have no AMQP type, and a void argument ca
 "undefined".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

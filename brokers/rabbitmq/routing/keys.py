@@ -4,8 +4,6 @@ Patterns are needed to predict where a queue's dead-lettered messages go. Those 
 keys, and all that Warren knows about the keys is that they matched one of the queue's bindings, such as `orders.*`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

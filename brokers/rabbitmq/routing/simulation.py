@@ -4,8 +4,6 @@ Given a message, the router finds the exchanges that it passes through and the q
 key pattern such as `orders.*`, it finds all queues that a matching message could reach.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any

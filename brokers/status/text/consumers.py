@@ -1,7 +1,5 @@
 """Describes the state of a queue's consumers, quoting the relevant metrics."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Describes the source queues, dead-letter reasons and misconfigurations of dead-letter queues."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

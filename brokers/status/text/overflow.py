@@ -1,7 +1,5 @@
 """Describes what a full queue does with messages."""
 
-from __future__ import annotations
-
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.core.units.plurals import pluralize

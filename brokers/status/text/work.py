@@ -1,7 +1,5 @@
 """Describes how a queue is worked, and how far it is from its own pace."""
 
-from __future__ import annotations
-
 from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list
 from brokers.core.units.plurals import pluralize

@@ -1,7 +1,5 @@
 """The model for notes on charts."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.conf import settings

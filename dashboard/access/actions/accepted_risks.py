@@ -3,8 +3,6 @@
 The broker itself is never changed.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Sequence
 from operator import attrgetter

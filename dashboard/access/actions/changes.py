@@ -1,7 +1,5 @@
 """Writes the old and new values of changed RabbitMQ users and permissions to the audit log."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.db import transaction

@@ -4,8 +4,6 @@ Deleting a vhost deletes all its queues. Deleting a user closes the user's conne
 Closing a connection deletes its temporary queues.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Closes, on request, the connections that keep some of their old access."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Plans, applies and undoes changes to a broker's users, vhosts and permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Operators can decide to keep, narrow or remove each user's access. Administrator
 decisions and close it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any

@@ -3,8 +3,6 @@
 All raise RefusedError (403) and ActionRefusedError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

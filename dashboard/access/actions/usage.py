@@ -3,8 +3,6 @@
 Both actions require the administrator role on the broker.
 """
 
-from __future__ import annotations
-
 from brokers.access.usage import settings
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

@@ -1,7 +1,5 @@
 """API endpoints that check what RabbitMQ users are allowed to do, and list problems with their permissions."""
 
-from __future__ import annotations
-
 from html import unescape
 from typing import Any, Literal, cast
 

@@ -1,7 +1,5 @@
 """Request and response schemas for access plans, which change a broker's users and permissions."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, cast
 
 from ninja import Schema

@@ -1,7 +1,5 @@
 """API endpoints that plan, apply and undo changes to a broker's users and permissions."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.http import HttpRequest, HttpResponse

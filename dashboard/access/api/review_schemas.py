@@ -1,7 +1,5 @@
 """Request and response schemas for access reviews and permission suggestions."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Literal
 

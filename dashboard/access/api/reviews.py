@@ -1,7 +1,5 @@
 """API endpoints for access reviews and permission suggestions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Request and response schemas for permission trials."""
 
-from __future__ import annotations
-
 from ninja import Schema
 from pydantic import Field
 

@@ -1,7 +1,5 @@
 """API endpoints that report which permissions RabbitMQ users use, and how that data is collected."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from django.http import HttpRequest

@@ -1,7 +1,5 @@
 """Forms on the Access pages for checking permissions, accepting a security risk and setting a password."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import groupby
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """The form for editing a broker's users, vhosts and permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote, unquote

@@ -1,7 +1,5 @@
 """The forms of access reviews."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The form for configuring how Warren listens to a broker's events."""
 
-from __future__ import annotations
-
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 

@@ -1,7 +1,5 @@
 """Checks permissions across all brokers, either for one user or for one queue or exchange."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from html import unescape

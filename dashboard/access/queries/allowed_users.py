@@ -1,7 +1,5 @@
 """Finds the users who are allowed to perform an operation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 

@@ -3,8 +3,6 @@
 Each row includes the broker, its RabbitMQ version and the time at which the permissions were read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from brokers.access.live import LiveClient

@@ -1,7 +1,5 @@
 """Builds the paginated Users and Vhosts lists of the Access page."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It also finds exclusive queues, which RabbitMQ leaves out of its exported definitions.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from brokers.registry.details import decode_queue_detail

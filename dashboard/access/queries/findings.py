@@ -1,7 +1,5 @@
 """Prepares security findings for display, each with an explanation and a link to its fix."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

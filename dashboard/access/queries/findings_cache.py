@@ -1,7 +1,5 @@
 """Computes a broker's security findings in a background thread, and caches them until permissions change."""
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Sequence

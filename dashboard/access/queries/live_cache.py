@@ -1,7 +1,5 @@
 """Caches the comparison of a broker's connections with its permissions."""
 
-from __future__ import annotations
-
 import datetime as dt
 import weakref
 from typing import Final, NamedTuple

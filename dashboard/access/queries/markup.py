@@ -1,7 +1,5 @@
 """Renders the explanations of permission checks as HTML, with quoted names formatted as code."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterable

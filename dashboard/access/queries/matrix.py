@@ -1,7 +1,5 @@
 """The permission matrix of users by vhosts. Rows and columns are both paginated, so large brokers render quickly."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Autocomplete suggestions for the permission check form."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from heapq import nsmallest
 from typing import Final

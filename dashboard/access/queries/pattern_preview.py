@@ -1,7 +1,5 @@
 """Compares a permission pattern that is being typed with the user's current pattern."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Fetches each broker's permissions on demand and caches them, because exporting large definitions is slow."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from brokers.access import definitions

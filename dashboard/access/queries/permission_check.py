@@ -1,7 +1,5 @@
 """The permission check: whether a user can perform an operation, with the reasons."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Lists each user's access to one queue or exchange, evaluating permissions the way RabbitMQ does."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

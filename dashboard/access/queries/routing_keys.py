@@ -1,7 +1,5 @@
 """Detects when topic permissions restrict an operation to certain routing keys."""
 
-from __future__ import annotations
-
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import MatchLevel, classify_permission_regex
 from brokers.rabbitmq.permissions.decision import AccessDecision, decide_access

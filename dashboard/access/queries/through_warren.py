@@ -3,8 +3,6 @@
 Two checks must pass: Warren's check of the member's role, and RabbitMQ's check of Warren's management user.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal

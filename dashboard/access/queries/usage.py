@@ -1,7 +1,5 @@
 """Prepares permission usage for display: which permissions clients have used, and whether recording is working."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Collection, Iterable

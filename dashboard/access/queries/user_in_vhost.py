@@ -1,7 +1,5 @@
 """Lists the queues and exchanges on which a user has permissions, within one vhost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

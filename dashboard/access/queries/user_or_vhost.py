@@ -1,7 +1,5 @@
 """Builds the permission table for one user or one vhost, including the names that each regex matches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

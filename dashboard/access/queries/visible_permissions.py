@@ -1,7 +1,5 @@
 """Restricts a member's view of RabbitMQ permissions to the vhosts in which the member has the operator role."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The dialogs that close the connections of a revoked user."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Views for changing RabbitMQ users and permissions. Each edit becomes a plan that is previewed and then applied."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from http import HTTPStatus
 

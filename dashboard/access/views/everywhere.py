@@ -1,7 +1,5 @@
 """The page at /access, which checks permissions across all brokers and vhosts."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse

@@ -1,7 +1,5 @@
 """Views for listing security findings and accepting them as known risks."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """Views for the Users and Vhosts lists of the Access page, and for each broker's summary row on /access."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path

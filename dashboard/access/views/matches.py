@@ -1,7 +1,5 @@
 """Page fragments that show what a permission pattern matches."""
 
-from __future__ import annotations
-
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path, reverse

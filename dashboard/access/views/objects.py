@@ -1,7 +1,5 @@
 """The Access pages for a single user or vhost."""
 
-from __future__ import annotations
-
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path, reverse

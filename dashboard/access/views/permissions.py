@@ -1,7 +1,5 @@
 """The Permissions tab of the Access page, and helpers shared by all tabs of that page."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """The report of an access review: a printable page, CSV files and JSON."""
 
-from __future__ import annotations
-
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path

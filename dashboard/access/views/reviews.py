@@ -1,7 +1,5 @@
 """Views for access reviews: the list of reviews, a review's page, and their dialogs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """The dialog that suggests narrower permissions for one user, without starting an access review."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.http import Http404, HttpRequest, HttpResponse

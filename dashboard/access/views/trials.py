@@ -1,7 +1,5 @@
 """Views for trying a plan's permission changes before applying them."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render

@@ -1,7 +1,5 @@
 """The Usage tab of the Access page, which shows and configures how permission usage is collected."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.contrib import messages

@@ -5,8 +5,6 @@ on all brokers. The functions raise RefusedError if the actor lacks the role, an
 possible for that member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime

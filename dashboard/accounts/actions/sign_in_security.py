@@ -1,7 +1,5 @@
 """Audited actions that revoke sessions and reset another member's two-factor authentication."""
 
-from __future__ import annotations
-
 from allauth.mfa.models import Authenticator
 from django.db import transaction
 

@@ -3,8 +3,6 @@
 Changes require the administrator role on all brokers, and take effect immediately.
 """
 
-from __future__ import annotations
-
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.models import Role
 from dashboard.accounts.sso import mappings

@@ -1,7 +1,5 @@
 """Authenticates API requests by bearer token or browser session."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 from ninja.utils import check_csrf
 

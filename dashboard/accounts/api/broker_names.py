@@ -3,8 +3,6 @@
 A value that consists only of digits is always treated as an ID.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import wraps

@@ -1,7 +1,5 @@
 """Request and response bodies for members, grants and group mappings."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """`/members`: Warren's users and service accounts, with their grants and tokens."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from http import HTTPStatus
 from typing import Any

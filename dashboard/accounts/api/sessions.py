@@ -1,7 +1,5 @@
 """`/sessions`: the browser sessions of all members."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`/sso`: the mappings from single sign-on groups to roles and teams."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -4,8 +4,6 @@ A stream stops early if the client disconnects or the user's permissions change.
 previous one has been sent, so a slow client doesn't cause chunks to pile up in memory.
 """
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections import Counter

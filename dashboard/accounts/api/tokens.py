@@ -1,7 +1,5 @@
 """The API endpoint that lists a user's own tokens, so that scripts can warn before one expires."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Any
 

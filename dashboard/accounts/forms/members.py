@@ -1,7 +1,5 @@
 """Forms for signing in and for managing passwords, API tokens, members and grants."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, ClassVar
 

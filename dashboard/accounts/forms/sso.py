@@ -1,7 +1,5 @@
 """Forms for mapping single sign-on groups to roles and teams, and for previewing the result."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

@@ -1,7 +1,5 @@
 """Configures allauth's multi-factor authentication to use Warren's encryption keys and host name."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from allauth.core import context

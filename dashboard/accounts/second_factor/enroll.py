@@ -1,7 +1,5 @@
 """Dialogs that add and remove a user's own second factors."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Callable, Iterator

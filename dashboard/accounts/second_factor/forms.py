@@ -1,7 +1,5 @@
 """allauth's forms, with Warren's labels, error messages and throttling."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

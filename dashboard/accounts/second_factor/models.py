@@ -1,7 +1,5 @@
 """Tracks attempts to sign in with a code. The second factors themselves are stored in allauth's `Authenticator`."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from dashboard.accounts.models import User

@@ -1,7 +1,5 @@
 """Determines which users have a second factor and which users need one."""
 
-from __future__ import annotations
-
 from allauth.mfa.models import Authenticator
 from django.conf import settings
 from django.db.models import QuerySet

@@ -1,7 +1,5 @@
 """Summarizes a user's second factors for display."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """URLs under /account/second-factor."""
 
-from __future__ import annotations
-
 from django.urls import include, path
 
 from dashboard.accounts.second_factor import enroll

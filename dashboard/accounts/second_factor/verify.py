@@ -1,7 +1,5 @@
 """The second step of signing in. Until it succeeds, the session is anonymous."""
 
-from __future__ import annotations
-
 import json
 
 from allauth.account.internal.stagekit import clear_login

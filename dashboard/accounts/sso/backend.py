@@ -1,7 +1,5 @@
 """Manages the sessions of members who sign in through single sign-on."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib.auth import login

@@ -1,7 +1,5 @@
 """Validates and normalizes the user claims from an identity provider or proxy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any

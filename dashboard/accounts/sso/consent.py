@@ -4,8 +4,6 @@ OpenID Connect lets a provider ignore `offline_access` without `prompt=consent`.
 show a needless consent screen every time, so Warren sends it only after a sign-in that brought no refresh token.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from brokers.core import clock

@@ -1,7 +1,5 @@
 """HTTP requests to the OpenID Connect provider. Failures raise SsoError with a readable message."""
 
-from __future__ import annotations
-
 from typing import Any
 from urllib.parse import urlsplit
 

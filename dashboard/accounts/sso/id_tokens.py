@@ -4,8 +4,6 @@ Warren doesn't rely on allauth for this, because allauth allows no clock skew, i
 signature in the authorization code flow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

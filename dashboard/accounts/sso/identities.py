@@ -1,7 +1,5 @@
 """Maps authenticated single sign-on accounts to Warren members, creating or linking members as needed."""
 
-from __future__ import annotations
-
 import re
 from itertools import count
 from typing import Any

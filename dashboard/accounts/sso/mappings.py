@@ -1,7 +1,5 @@
 """Looks up and edits the mappings from single sign-on groups to roles and teams."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """External identities, and the mappings that turn their groups into roles and team memberships."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from django.db import models

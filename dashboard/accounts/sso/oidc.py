@@ -4,8 +4,6 @@ allauth runs the authorization code flow with PKCE. Warren stores the accounts i
 the issuer or encrypt refresh tokens.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from dataclasses import replace

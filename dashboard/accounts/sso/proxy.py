@@ -1,7 +1,5 @@
 """Signs users in based on the headers that a trusted reverse proxy sets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from ipaddress import IPv6Address, ip_address

@@ -1,7 +1,5 @@
 """Fetches each member's current groups from the provider, using their refresh token."""
 
-from __future__ import annotations
-
 import logging
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Updates a member's roles, teams and access expiry to match their single sign-on groups."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Single sign-on template tags for the sign-in page and the account menu."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django import template

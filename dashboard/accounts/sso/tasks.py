@@ -1,7 +1,5 @@
 """The periodic task that rechecks the access of single sign-on members."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from django.conf import settings

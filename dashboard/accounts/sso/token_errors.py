@@ -3,8 +3,6 @@
 tests/accounts/sso/test_token_errors.py lists them by provider.
 """
 
-from __future__ import annotations
-
 from dashboard.accounts.sso.claims import SsoError
 from dashboard.accounts.sso.http import RateLimitError, RejectedError
 

@@ -1,7 +1,5 @@
 """Signing in through the identity provider, and linking a local account to it."""
 
-from __future__ import annotations
-
 from typing import Any
 from urllib.parse import urlencode
 

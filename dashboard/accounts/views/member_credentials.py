@@ -3,8 +3,6 @@
 Each secret is shown only once, in the response to the POST.
 """
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render

@@ -1,7 +1,5 @@
 """Settings › Members, where global administrators manage members, their roles and their API tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Views for signing in and out, and for managing the user's own password and API tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from allauth.account.internal.flows.login import perform_password_login

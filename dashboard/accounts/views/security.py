@@ -1,7 +1,5 @@
 """The pages where members and administrators manage a member's two-factor authentication and sessions."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """Single sign-on settings: the configuration, the group mappings, and a preview of the access that they grant."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

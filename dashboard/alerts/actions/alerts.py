@@ -1,7 +1,5 @@
 """Audited actions on alerts: acknowledging and silencing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

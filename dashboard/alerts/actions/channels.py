@@ -1,7 +1,5 @@
 """Audited actions on notification channels."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

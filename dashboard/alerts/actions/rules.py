@@ -4,8 +4,6 @@ An administrator of all brokers can edit any rule. Other users can edit only sel
 such an administrator), and only for brokers and vhosts on which they have the operator role.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any

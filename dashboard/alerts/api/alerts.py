@@ -1,7 +1,5 @@
 """API endpoints for alerts, acknowledgments and silences."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

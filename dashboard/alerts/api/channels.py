@@ -3,8 +3,6 @@
 They require the administrator role on all brokers, because channel URLs can contain secrets.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -1,7 +1,5 @@
 """API endpoints that export and import all alert rules as one YAML file, in the `warren rules` format."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """API endpoints that manage and backtest alert rules."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

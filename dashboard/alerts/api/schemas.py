@@ -1,7 +1,5 @@
 """Request and response schemas for alerts, silences and notification channels."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, cast
 
 from ninja import Schema

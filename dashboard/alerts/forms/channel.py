@@ -1,7 +1,5 @@
 """The form for a notification channel. Its fields depend on the channel's type, and are validated on save."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The form for an alert rule. Thresholds are entered in the metric's display unit or with a unit."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pydantic

@@ -1,7 +1,5 @@
 """Converts stored rules and URL parameters to the values of the rule form."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The form for silencing alerts by pattern, such as during a maintenance window."""
 
-from __future__ import annotations
-
 from django.http import QueryDict
 
 from brokers.alerts.models import Rule

@@ -1,7 +1,5 @@
 """The fields that say when a silence applies. templates/problems/silence_dialog.html renders them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

@@ -1,7 +1,5 @@
 """The list of notification channels."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from itertools import chain

@@ -1,7 +1,5 @@
 """Formats the current values of open alerts for live page updates."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Describes the rules that importing a file would save."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Provides live updates of the values of all firing or pending alerts."""
 
-from __future__ import annotations
-
 from brokers.alerts.models import Alert, AlertPhase
 from brokers.core.large_tables import Unindexed
 from dashboard.accounts.rights import Rights

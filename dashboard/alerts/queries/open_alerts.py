@@ -3,8 +3,6 @@
 This module is used for live updates. When a page is first rendered, its data comes from `queries.problems`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

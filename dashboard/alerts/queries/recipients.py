@@ -1,7 +1,5 @@
 """Describes who gets a rule's or a problem's notifications. The routes come from `Audience`, which also sends them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """What the rule form reports about other rules and about a rule's channels."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from copy import copy
 

@@ -1,7 +1,5 @@
 """Backtests an alert rule on all brokers and summarizes when it would have fired."""
 
-from __future__ import annotations
-
 import datetime as dt
 import itertools
 import threading

@@ -1,7 +1,5 @@
 """The chart next to the rule form, which shows one object's values and a draggable threshold."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The rows of the alert rule list."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Previews what a draft rule or a rule template would currently match."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 

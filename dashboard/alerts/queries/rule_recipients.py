@@ -1,7 +1,5 @@
 """Finds who gets the problems of alert rules and of built-in detection, given today's queues and owners."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

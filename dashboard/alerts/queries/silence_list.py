@@ -1,7 +1,5 @@
 """The silences that a user can see."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from fnmatch import fnmatchcase
 from itertools import islice

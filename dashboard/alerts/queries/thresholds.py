@@ -1,7 +1,5 @@
 """The metrics offered in the rule form, and the units in which thresholds are entered."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule

@@ -4,8 +4,6 @@ To see an alert about a vhost or an object in it, the user needs access to that 
 needs access to the whole broker.
 """
 
-from __future__ import annotations
-
 from django.db.models import Case, F, QuerySet, When
 
 from brokers.alerts.models import Alert, AlertPhase

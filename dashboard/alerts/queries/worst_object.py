@@ -1,7 +1,5 @@
 """Chooses the object to show in a backtest's chart, and builds the chart."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

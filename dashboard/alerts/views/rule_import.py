@@ -1,7 +1,5 @@
 """The page that previews and imports a file of Warren or Prometheus alert rules."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import zlib

@@ -1,7 +1,5 @@
 """The list of alert rules, and the built-in rules that can be enabled from it."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render

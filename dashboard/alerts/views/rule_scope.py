@@ -1,7 +1,5 @@
 """Applies the broker and vhost in the top bar to the alert rule editor."""
 
-from __future__ import annotations
-
 from copy import copy
 from dataclasses import dataclass
 

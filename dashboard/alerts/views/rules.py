@@ -1,7 +1,5 @@
 """The alert rule editor, with its live preview and backtest."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """Prepares audit entries for display, according to the user's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

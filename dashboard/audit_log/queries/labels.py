@@ -3,8 +3,6 @@
 These are separate from the stored action names, which the API returns and which must never change.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.rabbitmq.operations.table import OPERATIONS

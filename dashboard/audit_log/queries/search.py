@@ -1,7 +1,5 @@
 """Queries that filter and paginate the audit log entries that a user may see."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

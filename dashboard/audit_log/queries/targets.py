@@ -3,8 +3,6 @@
 Nothing is stored, so old entries read the same as new ones.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final

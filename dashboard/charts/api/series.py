@@ -1,7 +1,5 @@
 """The time series API endpoint, which returns JSON for one object, or JSON Lines or CSV for many."""
 
-from __future__ import annotations
-
 import re
 
 import numpy as np

@@ -1,7 +1,5 @@
 """API endpoints that list the available metrics and rank objects by a metric."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any
 

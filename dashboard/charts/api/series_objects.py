@@ -1,7 +1,5 @@
 """Resolves the object names in a time series request, subject to the user's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from dataclasses import dataclass
 

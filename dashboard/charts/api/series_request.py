@@ -1,7 +1,5 @@
 """Parses and validates the parameters of a time series request."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from enum import StrEnum

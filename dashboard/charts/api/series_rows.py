@@ -4,8 +4,6 @@ To limit memory use, the data is read one chunk at a time. The export is split i
 further by object only if it is too large. This keeps rows in time order and avoids rereading stored data.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import logging

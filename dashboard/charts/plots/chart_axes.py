@@ -1,7 +1,5 @@
 """Assigns axes and colors to the series of a multi-series chart."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The metrics that can be charted for each kind of object, with their units and axes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 

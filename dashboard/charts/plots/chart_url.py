@@ -17,8 +17,6 @@
 The URL is untrusted input. Invalid parameters produce error messages, not exceptions.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Links a standalone chart to the same metric on the Charts page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from django.urls import reverse

@@ -3,8 +3,6 @@
 Counts and rates are kept in separate charts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 

@@ -4,8 +4,6 @@ The last sample in each interval becomes the interval's value. Because polls are
 no sample, and then the previous value is repeated. A NaN sample marks a gap, which extends to both of its neighbors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

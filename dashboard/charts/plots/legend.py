@@ -1,7 +1,5 @@
 """Builds a chart's legend as it is first shown. static/js/charts/legend.js keeps the values current."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

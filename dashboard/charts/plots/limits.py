@@ -1,7 +1,5 @@
 """The warning and critical thresholds of a chart or a number tile."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.core.units.numbers import format_number

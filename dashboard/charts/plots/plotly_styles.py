@@ -1,7 +1,5 @@
 """Stops plotly.js from injecting style sheets that the CSP blocks. See static/css/plotly.css."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from pathlib import Path

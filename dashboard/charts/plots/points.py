@@ -1,7 +1,5 @@
 """Selects a chart's points from a series, and describes their resolution."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

@@ -4,8 +4,6 @@ Values are not rounded, and unknown values are left empty. To prevent CSV inject
 apostrophe if it starts with a formula character such as `=`, `+`, `-` or `@`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Charts that bring their own points and period, such as a backtest, and don't follow the page's time picker."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

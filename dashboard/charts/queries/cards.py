@@ -1,7 +1,5 @@
 """Builds the chart cards on broker and queue pages, including their initial points."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Resolves the series named in a chart URL to objects that the user is allowed to see."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 

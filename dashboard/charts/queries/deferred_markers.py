@@ -3,8 +3,6 @@
 Live updates carry the markers' version, and static/js/charts/marks.js fetches the markers again when it changes.
 """
 
-from __future__ import annotations
-
 from dashboard.core.cells import Cell, Cells, hash_static_content
 from dashboard.timeline.queries import Event
 

@@ -1,7 +1,5 @@
 """Builds the title and the legend entries of a chart that a URL describes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

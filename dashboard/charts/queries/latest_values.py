@@ -1,7 +1,5 @@
 """Supplies the latest poll's values for the legend of a live chart, whose lines may end with an average."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from functools import cache, partial

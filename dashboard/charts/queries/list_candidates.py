@@ -1,7 +1,5 @@
 """Selects the objects that match a chart's list by vhost, name and team, and that the user may see."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from functools import cache, cached_property

@@ -1,7 +1,5 @@
 """Builds a number tile: the current value of each series, list and sum of a chart. It reads no history."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

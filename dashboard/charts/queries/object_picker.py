@@ -1,7 +1,5 @@
 """Searches by name for objects that the user can add to a chart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from heapq import nsmallest

@@ -1,7 +1,5 @@
 """Stores all metrics of a series in one array, so that appending a poll takes a single copy."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass

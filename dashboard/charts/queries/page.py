@@ -1,7 +1,5 @@
 """Builds the chart that a URL describes, for the Charts page or a dashboard panel."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Derives the scope from the series of a chart."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from django.http import HttpRequest

@@ -8,8 +8,6 @@ The cache is shared by all users and doesn't check permissions, so callers must 
 see.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator, Sequence

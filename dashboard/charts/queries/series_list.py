@@ -1,7 +1,5 @@
 """Describes a chart's lists for the Charts page, and builds the default and suggested charts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

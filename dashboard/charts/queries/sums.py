@@ -1,7 +1,5 @@
 """Resolves a chart's sums to the objects that the viewer may see, and adds up their history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Chooses the members of a chart's list: all matching objects, or the highest-ranked if too many match."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

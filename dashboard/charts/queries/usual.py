@@ -1,7 +1,5 @@
 """Shows a metric's usual range of values, as a shaded band on charts and as a caption on stat tiles."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Removes the names that a viewer may not see from a chart that another user saved."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from brokers.core.units.patterns import filter_names

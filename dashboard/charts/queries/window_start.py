@@ -1,7 +1,5 @@
 """Determines the earliest time at which a live chart can start."""
 
-from __future__ import annotations
-
 from brokers.metrics.series.read import find_history_start_ms
 from dashboard.core.batch import run_query_once_per_batch
 

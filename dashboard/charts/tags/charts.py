@@ -1,7 +1,5 @@
 """Template tags that render a chart's markup and configuration. static/js/charts/charts.js draws the chart."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Literal
 

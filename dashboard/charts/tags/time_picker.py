@@ -1,7 +1,5 @@
 """Template tags for the time picker. They are available without `load`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from urllib.parse import urlencode
 

@@ -5,8 +5,6 @@ settings change, however, the secret must be entered again. Without this rule, a
 its password to a host that they control.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -3,8 +3,6 @@
 Callers must validate submitted settings first.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from django.db import transaction

@@ -1,7 +1,5 @@
 """Tests the connection to a broker step by step, with a time limit so that the test can run in a web request."""
 
-from __future__ import annotations
-
 import logging
 import queue
 import threading

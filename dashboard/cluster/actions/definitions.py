@@ -1,7 +1,5 @@
 """Exports and compares broker definitions, subject to the user's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Previews and runs imports of definitions files. Large imports run in a background job."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager

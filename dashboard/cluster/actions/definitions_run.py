@@ -1,7 +1,5 @@
 """Imports definitions into a broker in batches, then checks that the broker applied them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Starts and stops load tests. A load test affects every vhost, so only the broker's administrators can run one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict
 

@@ -1,7 +1,5 @@
 """Audited actions on flow probes, which send test messages through a broker, either once or on a schedule."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from brokers.cluster.probe import services

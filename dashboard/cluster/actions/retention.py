@@ -1,7 +1,5 @@
 """Changes how long a broker's history is kept. If history would be deleted, the user must type the broker's name."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from brokers.core.text import formats

@@ -1,7 +1,5 @@
 """Request and response schemas for brokers. Responses never include secrets."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """API endpoints that list, add, edit, test, pause and remove brokers."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -3,8 +3,6 @@
 To compare or import a definitions file, clients send the file as the request body.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any, Final
 

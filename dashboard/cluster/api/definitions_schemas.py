@@ -1,7 +1,5 @@
 """The parameters and responses of the definitions API. `warren definitions --json` prints the same responses."""
 
-from __future__ import annotations
-
 from typing import Literal, Self
 
 from ninja import Schema

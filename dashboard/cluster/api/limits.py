@@ -1,7 +1,5 @@
 """The API endpoint for the usage of a broker's limits."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from django.http import HttpRequest, HttpResponse

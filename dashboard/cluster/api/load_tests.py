@@ -1,7 +1,5 @@
 """`/brokers/{broker_id}/load-tests`: starting, reading and stopping load tests."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """API endpoints that run and list flow probes."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from django.http import HttpRequest

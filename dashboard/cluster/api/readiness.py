@@ -1,7 +1,5 @@
 """The API endpoint that reports what a RabbitMQ upgrade would break."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator
 from typing import Literal

@@ -1,7 +1,5 @@
 """The API endpoint that reports whether each node is safe to restart."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
 from pydantic import Field

@@ -1,7 +1,5 @@
 """API endpoints for a broker's history retention and its disk usage."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from django.http import HttpRequest

@@ -3,8 +3,6 @@
 It uses the same validation as the API, from dashboard.cluster.actions.broker_form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

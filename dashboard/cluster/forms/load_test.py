@@ -1,7 +1,5 @@
 """The form for a load test's settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The form for setting how long a broker's metric history is kept."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from django.http import QueryDict

@@ -1,7 +1,5 @@
 """Gives an import of users and permissions the checks of a permission plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

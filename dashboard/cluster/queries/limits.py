@@ -1,7 +1,5 @@
 """Lists the usage of a broker's limits as of the last check, without contacting the broker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.core import clock

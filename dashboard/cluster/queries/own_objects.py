@@ -1,7 +1,5 @@
 """Lists the policies, exchanges and queues that Warren has on a broker, including those of other installations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final

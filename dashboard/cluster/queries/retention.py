@@ -1,7 +1,5 @@
 """Computes how much disk space a broker's metrics use, and how new retention settings would change that."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from itertools import pairwise

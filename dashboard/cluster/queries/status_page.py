@@ -1,7 +1,5 @@
 """Builds the status in Settings › Brokers: Warren's own health, followed by the state and cost of polling."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -4,8 +4,6 @@ Adding or removing a broker requires the administrator role on all brokers. Othe
 broker.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """The definitions page: export, compare, and import the selected differences."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import re

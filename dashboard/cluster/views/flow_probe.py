@@ -1,7 +1,5 @@
 """The flow probe page, which sends a test message through a broker and times each step."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """The pages at /brokers/<id>/probe/load: starting a load test, following it, and comparing runs."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from http import HTTPStatus
 

@@ -1,7 +1,5 @@
 """The Cluster › Nodes page and the node detail page. Data from the broker is loaded in a second request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any

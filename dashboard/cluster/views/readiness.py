@@ -1,7 +1,5 @@
 """The Cluster › Upgrade readiness page. Its report is loaded in a second request, because it queries the broker."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path

@@ -1,7 +1,5 @@
 """The settings page for how long a broker's history is kept. It shows disk usage and what a change would delete."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """Generates list endpoints, such as `/brokers/{id}/queues`, from each list's columns and filters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from functools import cache

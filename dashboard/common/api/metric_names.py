@@ -1,7 +1,5 @@
 """The metrics that the API returns by default, and their units."""
 
-from __future__ import annotations
-
 from brokers.metrics.definition import Form
 from brokers.metrics.registry import get_metric_definition, list_metrics
 from brokers.metrics.series.collected import COLLECTED_METRICS

@@ -3,8 +3,6 @@
 The limits can be stored as JSON, so that background jobs can check them later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Self
 

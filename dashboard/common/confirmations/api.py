@@ -1,7 +1,5 @@
 """Schemas for previewing and confirming API calls that can delete messages."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Self
 
 from ninja import Schema

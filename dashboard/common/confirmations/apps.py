@@ -1,7 +1,5 @@
 """Django app configuration for confirmations."""
 
-from __future__ import annotations
-
 from django.apps import AppConfig
 
 

@@ -1,7 +1,5 @@
 """Detects queues that will have more messages by the time the user confirms an action."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.metrics.current_values import get_metric_column

@@ -1,7 +1,5 @@
 """Issues and verifies the tokens that confirm destructive actions."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The model for pending confirmations of destructive actions."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.db import models
 

@@ -1,7 +1,5 @@
 """Previews of the messages and consumers that an action would destroy."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable

@@ -7,8 +7,6 @@ To embed the confirmation in an existing form instead, call `create_confirmation
 `common/confirmations/fields.html`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus

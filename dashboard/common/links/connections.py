@@ -1,7 +1,5 @@
 """Builds the URLs of connection pages."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.urls import reverse

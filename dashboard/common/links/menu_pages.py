@@ -1,7 +1,5 @@
 """The menu's page type, and the pages that views link to. dashboard/shell/menu.py has the whole menu."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Formats a column's cells only for values that the column hasn't shown recently."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 
 from dashboard.core.cells import Cell

@@ -1,7 +1,5 @@
 """List column definitions, shared by the page, sorting, the API and CSV export."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Exports all matching rows of a list as CSV, with the same fields as the API."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

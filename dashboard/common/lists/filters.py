@@ -1,7 +1,5 @@
 """Builds the controls above a list, such as filter buttons, dropdowns and "clear filter" links."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

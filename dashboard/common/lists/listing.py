@@ -1,7 +1,5 @@
 """The base class for list pages. Each subclass defines its columns, its filters and how to load rows."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass

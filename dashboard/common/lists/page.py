@@ -1,7 +1,5 @@
 """One page of a list, as its template and its live updates read it."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

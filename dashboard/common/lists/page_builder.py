@@ -1,7 +1,5 @@
 """Builds one page of a list, for both its template and its live updates."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Each list declares its filters as fields of a `ListQuery` subclass. These declar
 live subscriptions and API requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Sorting and pagination helpers for lists."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ The HTML is built in Python for speed. A page can have 700 cells, and looping ov
 of the render time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from functools import lru_cache
 from types import SimpleNamespace

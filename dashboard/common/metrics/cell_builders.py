@@ -1,7 +1,5 @@
 """Formats metrics for display on live-updating pages. Each displayed value is a `Cell`."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

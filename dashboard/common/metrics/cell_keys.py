@@ -4,8 +4,6 @@ The keys contain obfuscated object IDs. The real IDs are sequential, so they wou
 vhosts that the user can't see.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from django.conf import settings

@@ -4,8 +4,6 @@ This module also reports the age of rates and consumer counts. On large brokers,
 because they are polled less often.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 A user who can see only some vhosts gets totals for those vhosts, and no details that could reveal a host name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Formats a queue's consumer lag, drain time and growth for live display."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Reports when a metric was last read, for metrics that are not read on every poll."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.metrics.registry import get_metric_definition

@@ -1,7 +1,5 @@
 """Template tags that render live-updating values and subscribe a page to their updates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The result of an installation check."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

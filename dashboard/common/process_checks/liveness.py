@@ -4,8 +4,6 @@ A report is one line: a problem that calls for a restart, or an empty line. Repo
 timestamp, so that neither a full disk nor a clock change affects them.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import os
 import threading

@@ -1,7 +1,5 @@
 """The names that the supervisor shares with `liveness`. The supervisor can't import that module, which uses Django."""
 
-from __future__ import annotations
-
 import signal
 
 # The environment variable with the file descriptor of the pipe for reports.

@@ -3,8 +3,6 @@
 Each process renews a key in its own Redis. Without Redis, the probe results in the data folder serve the same purpose.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

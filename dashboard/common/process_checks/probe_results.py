@@ -1,7 +1,5 @@
 """Stores and reads the results of the process probes, in the data folder and without Django."""
 
-from __future__ import annotations
-
 import logging
 import os
 from functools import cache

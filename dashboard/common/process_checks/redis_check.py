@@ -1,7 +1,5 @@
 """Checks Redis through Celery's transport library, with the same settings as Warren's processes."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Redis's status for pages and /readyz. The checks run in the background, so a frozen Redis doesn't block requests."""
 
-from __future__ import annotations
-
 import math
 import threading
 from concurrent.futures import Future, wait

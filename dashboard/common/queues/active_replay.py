@@ -1,7 +1,5 @@
 """Protects the messages of a queue that is being replayed."""
 
-from __future__ import annotations
-
 from brokers.jobs.models import LIVE
 from brokers.messages.replay.replay_job import get_exclusive_jobs
 from brokers.registry.models import Broker

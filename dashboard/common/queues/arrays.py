@@ -4,8 +4,6 @@ Text columns are dictionary-encoded: each distinct string is stored once in a so
 that list. This lets a filter test each string only once, and lets a sort compare integers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache

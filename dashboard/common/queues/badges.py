@@ -3,8 +3,6 @@
 A queue never gets a green badge while it has a problem.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, replace

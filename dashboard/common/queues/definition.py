@@ -1,7 +1,5 @@
 """Formats a queue's definition: its type, node, replicas and effective settings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Fetches a queue directly from its broker when the last poll may be out of date."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 

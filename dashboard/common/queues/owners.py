@@ -1,7 +1,5 @@
 """The owner of each queue in a list."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.core.by_broker import BrokerCache

@@ -1,7 +1,5 @@
 """The row data and column helpers shared by the queue lists."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds queues that Warren purged or deleted so recently that the last poll may not show it yet."""
 
-from __future__ import annotations
-
 import datetime as dt
 
 from brokers.core.large_tables import Unindexed, match_unindexed

@@ -14,8 +14,6 @@ The template lists the matches as you type, within the form's `broker` and `vhos
 A form's field names are also those of `NameSelection`, so a document's errors appear beside them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The states that a queue can be in, and the badge of each."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

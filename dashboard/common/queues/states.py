@@ -3,8 +3,6 @@
 The computation uses arrays to handle all queues at once.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Finds a super stream that a user may see."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.status.super_streams import SuperStream, load_super_stream
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access

@@ -1,7 +1,5 @@
 """Explains why a metric is unknown when the cause is the queue itself and not its broker."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

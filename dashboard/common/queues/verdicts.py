@@ -1,7 +1,5 @@
 """Turns a queue's stored findings into its state and badges, so that every page agrees with Problems."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache

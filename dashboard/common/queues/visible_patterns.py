@@ -1,7 +1,5 @@
 """Checks name patterns against only the objects that a user can see."""
 
-from __future__ import annotations
-
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker

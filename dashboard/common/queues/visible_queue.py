@@ -1,7 +1,5 @@
 """Looks up a queue by broker, vhost and name, checking the user's permissions."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Collects the queues that a user can see into rows for filtering and sorting."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -3,8 +3,6 @@
 It reuses the data fetched for the connection list, so it adds no load on the broker.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The columns of the connection list. The channel list uses most of them too."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Rows of the connection list, either one per connection or one per client."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence

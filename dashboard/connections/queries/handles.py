@@ -3,8 +3,6 @@
 The connection's name can't be used for this, because it contains IP addresses that some users may not see.
 """
 
-from __future__ import annotations
-
 from django.utils.crypto import salted_hmac
 
 

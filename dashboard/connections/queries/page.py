@@ -1,7 +1,5 @@
 """Builds the page for one connection, with its channels and client properties."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The request isn't paginated, because RabbitMQ takes almost as long to return one page as the full list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property

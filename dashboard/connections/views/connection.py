@@ -1,7 +1,5 @@
 """The detail page of a client connection, at /brokers/<id>/connection."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The Publishers page, which Overview's confirm chart leads to."""
 
-from __future__ import annotations
-
 from django.core.paginator import Paginator
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render

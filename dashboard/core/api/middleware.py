@@ -1,7 +1,5 @@
 """Middleware that routes API requests by their undecoded path and formats errors as RFC 9457 JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from django.http import HttpRequest

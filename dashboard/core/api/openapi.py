@@ -1,7 +1,5 @@
 """Builds the parts of the OpenAPI document that endpoints add themselves."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

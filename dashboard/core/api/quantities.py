@@ -1,7 +1,5 @@
 """Lets a numeric API field also accept text with a unit, such as `10k` or `5m`."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any
 

@@ -4,8 +4,6 @@ Vhost and queue names can contain slashes, dots and percent signs, which Django'
 The API therefore routes on the raw path and decodes each segment separately.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote, unquote_to_bytes
 

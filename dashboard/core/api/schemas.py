@@ -1,7 +1,5 @@
 """Schemas and helpers shared by all API endpoints: timestamps, metrics and pagination."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Iterable, Mapping, Sequence

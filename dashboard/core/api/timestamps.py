@@ -1,7 +1,5 @@
 """Times in API requests. A request has no time zone, so a time of day needs a UTC offset."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import BeforeValidator

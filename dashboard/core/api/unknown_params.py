@@ -1,7 +1,5 @@
 """Rejects unknown query parameters, because a misspelled filter would otherwise silently match everything."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import wraps

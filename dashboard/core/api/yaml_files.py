@@ -1,7 +1,5 @@
 """Reads a file of rules, teams or dashboards from a request body."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -3,8 +3,6 @@
 This module must not use Django, because the settings module imports it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from urllib.parse import parse_qsl, urlsplit
 

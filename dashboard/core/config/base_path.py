@@ -4,8 +4,6 @@ The prefix is part of the URLconf. Django's script prefix wouldn't work, because
 and Warren also builds URLs in workers, thread pools and WebSocket handlers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

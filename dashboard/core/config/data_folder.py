@@ -1,7 +1,5 @@
 """Locates an installation's files and data folder, without using Django."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path

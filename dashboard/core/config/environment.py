@@ -1,7 +1,5 @@
 """Reads WARREN_* settings from the environment, or from the files that WARREN_*_FILE variables point to."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ and then renames it. It also skips unreadable messages. `_put` and `_get` are th
 documents for transports to implement.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

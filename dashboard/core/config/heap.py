@@ -4,8 +4,6 @@ On its own, glibc does this only for memory at the top of its heap. After four p
 11 MB in one process.
 """
 
-from __future__ import annotations
-
 import ctypes
 
 from brokers.core import clock

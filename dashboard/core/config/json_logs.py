@@ -3,8 +3,6 @@
 This module must work without Django, because the process supervisor also uses it.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

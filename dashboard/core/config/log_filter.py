@@ -1,7 +1,5 @@
 """Log filters that suppress repeated errors and hide secrets in request paths."""
 
-from __future__ import annotations
-
 import logging
 import re
 import threading

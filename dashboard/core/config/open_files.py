@@ -3,8 +3,6 @@
 Each live page keeps a socket open, and systemd's default soft limit is only 1,024.
 """
 
-from __future__ import annotations
-
 import resource
 
 _WANTED = 65_536

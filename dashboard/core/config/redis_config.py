@@ -1,7 +1,5 @@
 """Turns the WARREN_REDIS_* settings into Celery's connection settings."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass, field
 from typing import Any

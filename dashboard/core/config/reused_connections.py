@@ -5,8 +5,6 @@ pool makes threads wait when jobs hold every connection, and reports a database 
 timeout.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import connections

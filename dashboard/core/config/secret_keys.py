@@ -4,8 +4,6 @@ Broker credentials are encrypted with MultiFernet: the first key encrypts, and a
 are derived from the same keys, so there is only one secret to back up and rotate.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

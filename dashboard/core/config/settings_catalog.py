@@ -1,7 +1,5 @@
 """Every WARREN_* environment variable. `warren doctor` and docs/reference/settings.md both use this catalog."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

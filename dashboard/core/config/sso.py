@@ -3,8 +3,6 @@
 This module must not use models, because `settings.py` imports it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Celery's thread pool, with threads that end when they are idle."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from celery.concurrency import thread

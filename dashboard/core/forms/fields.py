@@ -3,8 +3,6 @@
 They default to `required=False`, because most forms leave validation to code that is shared with the API.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Any
 

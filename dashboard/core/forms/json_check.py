@@ -1,7 +1,5 @@
 """Checks the JSON that users enter for a message: its headers, and an edited body."""
 
-from __future__ import annotations
-
 import json
 
 from brokers.rabbitmq.amqp.fields import CodecError, Table

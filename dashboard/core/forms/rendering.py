@@ -3,8 +3,6 @@
 It makes `{{ form.name.as_field_group }}` render the field's label and widget, followed by its help text or errors.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

@@ -1,7 +1,5 @@
 """A select for long lists of options."""
 
-from __future__ import annotations
-
 from django import forms
 
 

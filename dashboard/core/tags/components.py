@@ -3,8 +3,6 @@
 They are available without `{% load %}`. The page `/components` shows examples.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import html
 import inspect

@@ -1,7 +1,5 @@
 """Template tags for displaying long names and regular expressions, and for the name of Warren's CLI command."""
 
-from __future__ import annotations
-
 import re
 
 from django import template

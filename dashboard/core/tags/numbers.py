@@ -1,7 +1,5 @@
 """Filters that format numbers, such as `2,006` and `4.6/s`."""
 
-from __future__ import annotations
-
 import math
 
 from django import template

@@ -1,7 +1,5 @@
 """Filters `clock`, `time_of_day`, `full_time`, `ago` and `from_ms`, which use `brokers.core.text.formats`."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Callable
 

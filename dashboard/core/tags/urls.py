@@ -1,7 +1,5 @@
 """Template tags that build URLs. They are available without `load`."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 from django import template

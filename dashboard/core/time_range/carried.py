@@ -5,8 +5,6 @@ change a redirect, so the tab also puts its range in a short-lived cookie whenev
 form.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import cache

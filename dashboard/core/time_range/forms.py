@@ -1,7 +1,5 @@
 """Validates a custom range from the time picker."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

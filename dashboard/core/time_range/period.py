@@ -1,7 +1,5 @@
 """A time range as the time picker shows it, and as lists of events are filtered by it."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Mapping
 from dataclasses import dataclass

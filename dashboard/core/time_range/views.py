@@ -1,7 +1,5 @@
 """Parses and formats ranges for the time picker, so that the browser needs no time zone rules of its own."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, JsonResponse
 from django.urls import path
 from django.urls.resolvers import URLPattern

@@ -3,8 +3,6 @@
 `range=1h` is a rolling window that ends now. `from=…&to=…` (Unix milliseconds) is a fixed window.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Lists everything that gives access to Warren, under keys that are the same in a database and its backups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Any

@@ -4,8 +4,6 @@ Revoking deletes a row, so an item of the backup counts as revoked if the databa
 also works for a database that was just migrated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from datetime import datetime

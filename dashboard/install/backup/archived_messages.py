@@ -5,8 +5,6 @@ Archived messages are no longer in RabbitMQ, so Warren's database has the only c
 
 # ruff: noqa: SLF001 - `_meta` is Django's documented way to read models
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from collections import defaultdict

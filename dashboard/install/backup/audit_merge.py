@@ -1,7 +1,5 @@
 """Keeps the audit entries that only the replaced database has."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import count
 from typing import Any

@@ -1,7 +1,5 @@
 """Writes a consistent copy of Warren's tables to a backup file."""
 
-from __future__ import annotations
-
 import glob
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Keeps a restore from starting to collect. A restored copy of Warren would take messages that the original needs."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.messages.auto_scans.collected import get_collected_queues

@@ -1,7 +1,5 @@
 """Error handling and output shared by the `backup`, `restore` and `move-to` commands."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

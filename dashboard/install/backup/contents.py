@@ -3,8 +3,6 @@
 A backup is an SQLite file that stores a row count and a checksum for each table.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Database helpers for backups: temporary connections, consistent reads and exclusive access."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path

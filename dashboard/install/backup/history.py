@@ -1,7 +1,5 @@
 """Compares the audit logs of a database and a backup, to find out which events each of them has seen."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from datetime import datetime

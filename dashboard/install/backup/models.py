@@ -1,7 +1,5 @@
 """What a database remembers between restores. Backups omit this table."""
 
-from __future__ import annotations
-
 from django.db import models
 
 

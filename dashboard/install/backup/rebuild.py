@@ -6,8 +6,6 @@ version's schema, which replaces the old one only if the restore succeeds.
 
 # ruff: noqa: SLF001 - `_meta` is Django's documented way to read models
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Replaces all rows of the database, except for what a restore or move must never undo."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Restores a backup or moves to another database, copying all rows in one transaction."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

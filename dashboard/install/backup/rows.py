@@ -2,8 +2,6 @@
 
 # ruff: noqa: SLF001 - `_meta` and `_base_manager` are Django's documented ways to read models
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any

@@ -2,8 +2,6 @@
 
 # ruff: noqa: SLF001, S608 - `_meta` is Django's documented way to read models, and all names are our own
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from django.db import connection

@@ -1,7 +1,5 @@
 """Gives a restored user their latest password, second factors and single sign-on state."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Any
 

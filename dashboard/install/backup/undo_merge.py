@@ -1,7 +1,5 @@
 """Decides whose undo copies of each job survive a restore or move, and keeps the jobs that own them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Checks that the registered brokers are reachable, using the same checks as the "Test connection" button."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Keeps Compose from starting an empty Warren on an external database while the bundled database has the data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from typing import Final

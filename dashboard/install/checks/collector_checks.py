@@ -1,7 +1,5 @@
 """Checks that brokers are being polled. The findings are public, so they contain no names, hosts or numbers."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.polling.disk import REMEDY, get_disk_space
 from brokers.polling.state import get_broker_state

@@ -1,7 +1,5 @@
 """Checks the encryption keys against the database. Both checks raise DatabaseError."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Checks the settings and the data folder."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping

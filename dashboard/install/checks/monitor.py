@@ -6,8 +6,6 @@
 Tasks and jobs have their own threads. A long task affects neither result, but a task that stays hung fails `live`.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import os

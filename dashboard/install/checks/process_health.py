@@ -3,8 +3,6 @@
 The check sends them test tasks, so it works even if they run on other machines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from celery import current_app

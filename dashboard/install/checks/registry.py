@@ -1,7 +1,5 @@
 """Every installation check, and where it runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import Flag, auto

@@ -1,7 +1,5 @@
 """Checks the database, the clock and audit log forwarding."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 

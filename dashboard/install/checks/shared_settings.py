@@ -3,8 +3,6 @@
 Only hashes are compared, so that secret values are not exposed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """Enforces the checks for `prepare`, `up` and `run`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reports Warren's own health in `doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from brokers.core import clock

@@ -1,7 +1,5 @@
 """Celery tasks that `warren doctor` uses to check that a process is running with the right settings."""
 
-from __future__ import annotations
-
 from celery import shared_task
 
 from brokers.jobs import kinds

@@ -1,7 +1,5 @@
 """Checks the web process directly, and through the reverse proxy at Warren's public URL."""
 
-from __future__ import annotations
-
 import base64
 import secrets
 from collections.abc import Iterator, Mapping

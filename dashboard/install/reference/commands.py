@@ -1,7 +1,5 @@
 """Generates the command reference from each command's argument parser."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Generates the API endpoint reference from the OpenAPI document."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

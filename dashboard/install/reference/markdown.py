@@ -1,7 +1,5 @@
 """Markdown building blocks for the generated pages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 

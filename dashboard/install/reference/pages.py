@@ -1,7 +1,5 @@
 """Lists the generated reference pages and lists of settings by file path."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from brokers.metrics import document

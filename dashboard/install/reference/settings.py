@@ -1,7 +1,5 @@
 """Generates the settings reference from the catalog of environment variables."""
 
-from __future__ import annotations
-
 from dashboard.core.config.settings_catalog import SETTINGS
 from dashboard.install.reference.markdown import render_page, render_table
 

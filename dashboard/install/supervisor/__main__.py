@@ -3,8 +3,6 @@
 FD is a file descriptor from which the supervisor reads the processes to run, as written by `warren up`.
 """
 
-from __future__ import annotations
-
 import sys
 
 from dashboard.install.supervisor.forking import InChild, run_module

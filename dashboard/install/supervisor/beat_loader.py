@@ -3,8 +3,6 @@
 Beat only sends tasks by name, so it doesn't need their code.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from celery.loaders.app import AppLoader

@@ -1,7 +1,5 @@
 """Starts, stops and restarts the supervisor's child processes, and ensures that none outlives the supervisor."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

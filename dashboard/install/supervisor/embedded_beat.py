@@ -4,8 +4,6 @@ This saves the 65 MB that Celery's `--beat` option needs for a separate process.
 `--include dashboard.embedded_beat`, as `warren up` does.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

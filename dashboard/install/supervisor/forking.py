@@ -1,7 +1,5 @@
 """Starts a Python child by forking the supervisor, so that all children share the modules that it has preloaded."""
 
-from __future__ import annotations
-
 import gc
 import os
 import runpy

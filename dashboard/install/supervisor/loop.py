@@ -1,7 +1,5 @@
 """The supervisor's main loop: logs the children's output, restarts them, and stops them on a signal."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -1,7 +1,5 @@
 """The combined log of all processes. Each line is prefixed with the name of its process."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

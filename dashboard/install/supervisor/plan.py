@@ -3,8 +3,6 @@
 The plan is passed through a pipe instead of a file, so that no password is written to disk.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict, dataclass, field

@@ -1,7 +1,5 @@
 """Process management that differs between operating systems. No other module may use Linux-only calls."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

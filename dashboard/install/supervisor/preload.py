@@ -4,8 +4,6 @@ Importing a module listed here must not start a thread, open a connection, or cr
 processes.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 
 import django

@@ -1,7 +1,5 @@
 """The commands and environment of Warren's processes, and Warren's local URL."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Startup checks: the data folder must be writable and not in use, and the port must be free."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

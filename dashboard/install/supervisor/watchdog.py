@@ -3,8 +3,6 @@
 A child is hung if it has gone too long without a healthy report. Only the time in which the child could run counts.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

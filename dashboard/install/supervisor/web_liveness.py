@@ -1,7 +1,5 @@
 """Tests the web process from the inside, so that the supervisor can restart it if it hangs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The flow of `warren access`, and its remote transport. Results go to stdout, and notes to stderr."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

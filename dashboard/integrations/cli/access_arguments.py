@@ -1,7 +1,5 @@
 """Defines the arguments of `warren access`."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from typing import Final

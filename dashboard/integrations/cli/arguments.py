@@ -1,7 +1,5 @@
 """Defines the command-line arguments that the remote and local versions of a command share."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser, BooleanOptionalAction
 from collections.abc import Callable
 from typing import Final

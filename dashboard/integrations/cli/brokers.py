@@ -1,7 +1,5 @@
 """Implements the `warren brokers` command."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from dashboard.integrations.cli.client import Client

@@ -1,7 +1,5 @@
 """A client for a remote Warren's REST API."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

@@ -1,7 +1,5 @@
 """Formats the result of converting Prometheus rules, for the local and the remote `warren rules`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final

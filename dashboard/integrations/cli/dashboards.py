@@ -1,7 +1,5 @@
 """Runs `warren dashboards` against a remote Warren. The file is parsed on the server."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from dataclasses import dataclass
 

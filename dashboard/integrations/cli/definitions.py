@@ -1,7 +1,5 @@
 """The flow of `warren definitions`, and its remote transport."""
 
-from __future__ import annotations
-
 import json
 from argparse import Namespace
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Runs a command against a remote Warren server, unless the command should run locally."""
 
-from __future__ import annotations
-
 import argparse
 import io
 import os

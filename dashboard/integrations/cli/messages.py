@@ -1,7 +1,5 @@
 """The flow of `warren messages peek` and `export`, and the remote transport, which can only peek."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Iterable
 from dataclasses import dataclass

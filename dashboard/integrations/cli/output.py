@@ -3,8 +3,6 @@
 Control characters in printed text are escaped, because names that come from a broker are untrusted.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

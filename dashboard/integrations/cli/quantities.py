@@ -1,7 +1,5 @@
 """Argument types for options with a unit, such as `--first 10k` and `--wait 5m`."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 

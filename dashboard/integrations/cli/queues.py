@@ -1,7 +1,5 @@
 """Implements the `warren queues` command."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from typing import Final
 

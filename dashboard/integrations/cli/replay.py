@@ -1,7 +1,5 @@
 """The flow of `warren replay`, and its remote transport."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Formats the reports that both local and remote commands print. The input is in the REST API's format."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any

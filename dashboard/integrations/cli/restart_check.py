@@ -1,7 +1,5 @@
 """Implements the `warren restart_check` command."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from dashboard.integrations.cli.client import Client

@@ -1,7 +1,5 @@
 """The flow of `warren rules`, and its remote transport. A remote Warren parses the rules file itself."""
 
-from __future__ import annotations
-
 import datetime as dt
 from argparse import Namespace
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Implements the `warren search` command."""
 
-from __future__ import annotations
-
 import re
 from argparse import Namespace
 from collections.abc import Iterator

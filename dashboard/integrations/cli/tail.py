@@ -1,7 +1,5 @@
 """The flow of `warren messages tail`, and its remote transport."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Formats metrics from the REST API for terminal tables, and warns if a broker's data is outdated."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

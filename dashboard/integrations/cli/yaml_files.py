@@ -1,7 +1,5 @@
 """The flow that exports or applies a YAML file, for `warren rules`, `warren teams` and `warren dashboards`."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from typing import NamedTuple, Protocol
 

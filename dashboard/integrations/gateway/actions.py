@@ -1,7 +1,5 @@
 """Authorizes and audits changes that external tools make through the gateway, Warren's proxy for the management API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol

@@ -3,8 +3,6 @@
 Warren signs in to RabbitMQ as its monitoring user. If access is denied, it retries as its management user.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Deduplicates identical concurrent broker requests, and limits how many can be pending."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """Answers a management API `get` that removes messages, unless masking would hide a part of them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ A direct connection, such as a shovel's, has a name that includes its node: `<ra
 responses, the node is replaced with an alias. In requests, the alias is translated back.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from typing import Final

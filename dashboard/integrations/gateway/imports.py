@@ -1,7 +1,5 @@
 """Checks a definitions file that a tool imports through the gateway, and keeps the passwords that it omits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

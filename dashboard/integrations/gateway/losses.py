@@ -1,7 +1,5 @@
 """Refuses gateway requests that would destroy messages as a side effect, unless the caller's token allows it."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

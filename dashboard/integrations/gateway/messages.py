@@ -1,7 +1,5 @@
 """Serializes messages in the format of RabbitMQ's management API."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Sequence

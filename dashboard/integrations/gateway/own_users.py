@@ -1,7 +1,5 @@
 """Rejects changes to RabbitMQ users that would lock Warren out of a broker."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """Handles read-only gateway requests, filtering responses by the user's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Builds gateway responses, either forwarded from the broker or generated in RabbitMQ's format."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The management API routes that the gateway allows, and the permission that each requires."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

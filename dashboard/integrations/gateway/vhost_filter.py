@@ -1,7 +1,5 @@
 """Filters, sorts and paginates a broker's responses, and removes data that the user isn't allowed to see."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The gateway view, which authenticates management API requests and forwards the permitted ones."""
 
-from __future__ import annotations
-
 import binascii
 from base64 import b64decode
 from http import HTTPStatus

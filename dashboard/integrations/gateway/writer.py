@@ -1,7 +1,5 @@
 """Handles gateway requests that modify a broker."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Mapping

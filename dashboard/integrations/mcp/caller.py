@@ -1,7 +1,5 @@
 """Helpers for MCP tools: the calling user, internal REST API calls, and marking of untrusted output."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

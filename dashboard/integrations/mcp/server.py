@@ -1,7 +1,5 @@
 """Builds the MCP server and runs its tools as the authenticated user."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, MutableMapping
 from functools import cache, wraps
 from typing import Any

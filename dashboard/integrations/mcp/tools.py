@@ -4,8 +4,6 @@ The tools have no side effects, except for `failed_messages`, which peeks at a q
 messages is marked as untrusted in the output.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ Each tool is called twice. The first call returns a preview and a single-use con
 showed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -5,8 +5,6 @@ the scrape requests. Metrics whose value is unknown are omitted. So are cumulati
 exporter provides them.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Selects the queues to export to Prometheus, based on the scrape's query string, such as `?queue=orders.*`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

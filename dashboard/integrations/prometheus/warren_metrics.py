@@ -1,7 +1,5 @@
 """Exports Warren's own health metrics to Prometheus, together with the broker metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """`warren access`: checks, audits and edits RabbitMQ permissions, on a broker or in a definitions file."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass

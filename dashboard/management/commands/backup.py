@@ -1,7 +1,5 @@
 """`warren backup FILE`: backs up all data to one file, even while Warren is running."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

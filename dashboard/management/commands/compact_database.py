@@ -1,7 +1,5 @@
 """`warren compact_database`: rewrites the database's files, whose unused space can hold erased messages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

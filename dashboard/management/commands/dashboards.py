@@ -1,7 +1,5 @@
 """`warren dashboards`: exports and applies dashboards as a YAML file."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from django.core.management.base import CommandError

@@ -1,7 +1,5 @@
 """`warren definitions`: export, diff and import definitions, for scripts and CI."""
 
-from __future__ import annotations
-
 import io
 import logging
 import sys

@@ -1,7 +1,5 @@
 """`warren demo`: runs Warren with its own RabbitMQ broker and a sample shop that generates traffic."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """`warren doctor`: checks an installation and suggests a fix for each problem."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -3,8 +3,6 @@
 This lets polling resume after the clock has been corrected.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.management.base import CommandError

@@ -1,7 +1,5 @@
 """`warren first_admin`: creates the first administrator if there are no users."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dashboard.accounts import first_admin

@@ -1,7 +1,5 @@
 """`warren load`: a small load test of a broker, with the flags of RabbitMQ's perf-test."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from typing import Any
 

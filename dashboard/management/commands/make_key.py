@@ -1,7 +1,5 @@
 """`warren make_key`: prints a new encryption key."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from cryptography.fernet import Fernet

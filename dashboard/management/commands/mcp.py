@@ -1,7 +1,5 @@
 """`warren mcp`: runs an MCP server over stdin and stdout, for an AI assistant on the same machine."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`warren messages`: peeks at, tails, exports and publishes messages through stdin and stdout."""
 
-from __future__ import annotations
-
 import json
 import sys
 from argparse import Namespace

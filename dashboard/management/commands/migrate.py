@@ -1,7 +1,5 @@
 """`warren migrate`: Django's command, with the precautions of `prepare`. It creates an empty database directly."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.management.base import CommandError

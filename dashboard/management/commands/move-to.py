@@ -1,8 +1,6 @@
 """`warren move-to postgres://…`: copies all data to a PostgreSQL database."""
 # ruff: noqa: N999 - the command is named as people type it
 
-from __future__ import annotations
-
 from typing import Any
 
 from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement

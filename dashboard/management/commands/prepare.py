@@ -1,7 +1,5 @@
 """`warren prepare`: brings an installation up to date. `warren up` also does this at startup."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`warren replay`: replays a queue's messages, waits for the result, and prints the counts as JSON."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """`warren resend_audit`: queue audit log entries for forwarding again."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, time
 from typing import Any
 

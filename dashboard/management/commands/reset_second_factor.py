@@ -1,7 +1,5 @@
 """`warren reset_second_factor USERNAME`: removes the second factor of a locked-out user."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.management.base import CommandError

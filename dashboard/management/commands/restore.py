@@ -1,7 +1,5 @@
 """`warren restore FILE`: restores a backup into Warren's database."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any

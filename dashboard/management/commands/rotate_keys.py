@@ -1,7 +1,5 @@
 """`warren rotate_keys`: re-encrypts all stored secrets with the first key in the key list."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.management.base import CommandError

@@ -1,7 +1,5 @@
 """`warren route`: shows where a message would be routed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.management.base import CommandError

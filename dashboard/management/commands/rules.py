@@ -1,7 +1,5 @@
 """`warren rules`: exports, applies and backtests alert rules as a YAML file."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from django.core.management.base import CommandError

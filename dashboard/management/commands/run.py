@@ -1,7 +1,5 @@
 """`warren run web|worker|jobs|beat`: runs a single process, for containers and service managers."""
 
-from __future__ import annotations
-
 import math
 import os
 import sys

@@ -1,7 +1,5 @@
 """`warren teams`: exports and applies teams as a YAML file."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from django.core.management.base import CommandError

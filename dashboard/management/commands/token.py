@@ -1,7 +1,5 @@
 """`warren token`: creates, lists and revokes API tokens."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`warren up`: prepares the installation, then runs the web, worker and jobs processes until Ctrl-C."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """`warren user`: manages users from the command line, even if all administrators are locked out."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.exceptions import ValidationError

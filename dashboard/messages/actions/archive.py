@@ -1,7 +1,5 @@
 """Deletes archived messages, and moves safety copies."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from django.db.models import Count, Max, Q, QuerySet, Sum

@@ -1,7 +1,5 @@
 """Audited changes to how Warren follows dead-letter queues. They require the administrator role on all brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field

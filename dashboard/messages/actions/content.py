@@ -3,8 +3,6 @@
 Each action requires the administrator role on all brokers.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager

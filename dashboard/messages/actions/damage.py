@@ -1,7 +1,5 @@
 """Deletes a queue's damaged messages. This requires the purge permission."""
 
-from __future__ import annotations
-
 from django.db.models import QuerySet, Sum
 
 from brokers.core.units.plurals import format_message_count

@@ -1,7 +1,5 @@
 """Overrides the automatic detection of dead-letter queues."""
 
-from __future__ import annotations
-
 from brokers.polling.definitions.dead_letter_overrides import set_override
 from brokers.registry.models import Broker
 from brokers.status.summary import clear_summary_cache

@@ -1,7 +1,5 @@
 """Publishes an edited copy of a message, and optionally removes the original."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, fields, replace
 

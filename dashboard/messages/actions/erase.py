@@ -1,7 +1,5 @@
 """Erases the copies of the messages that a job removed. This requires the purge permission."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

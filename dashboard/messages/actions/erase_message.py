@@ -1,7 +1,5 @@
 """Erases a search result with all its stored copies. This requires the peek and purge permissions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Previews and saves the operator policy that removes a dead-letter queue's delivery limit."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final

@@ -5,8 +5,6 @@ is not allowed, because its value could end up in a field that isn't masked. Pla
 reordering array items is detected as a move.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A text area converts every line ending to LF and every zero byte to U+FFFD, so t
 Instead, this module finds what the user changed and makes the same changes to the original body.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

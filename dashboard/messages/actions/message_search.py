@@ -1,7 +1,5 @@
 """Searches scanned messages, and records in the audit log whose messages the user found."""
 
-from __future__ import annotations
-
 from brokers.messages.scans.store import retry_if_rescanned
 from dashboard.accounts.audit import Actor
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log

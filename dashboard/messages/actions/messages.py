@@ -4,8 +4,6 @@ The pages, the API and the command line share these functions. They raise Action
 error or if it isn't safe to peek at the queue.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager

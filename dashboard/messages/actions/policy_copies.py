@@ -3,8 +3,6 @@
 Such a copy removes a queue's delivery limit, and hides the operator's policy. Just deleting it can destroy messages.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import nullcontext
 from typing import Any, Final

@@ -3,8 +3,6 @@
 While nothing changes, a run costs two requests for each vhost that has such a policy.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Previews what full queues would drop to make room for published messages."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import replace

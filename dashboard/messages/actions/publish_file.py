@@ -1,7 +1,5 @@
 """Checks a file of messages, and publishes it in the foreground for `warren messages publish`."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ The job records its position before it publishes each batch. After a crash, it r
 as unconfirmed, and never sends them again.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice

@@ -1,7 +1,5 @@
 """Starts the jobs that put back archived messages or undo copies. Both require the replay permission."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from typing import Final
 

@@ -3,8 +3,6 @@
 Each entry point calls `authorize_replay` once, before it reads from a broker. The replay actions require its result.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

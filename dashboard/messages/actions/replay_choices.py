@@ -1,7 +1,5 @@
 """Remembers what a user answered about a replay's target."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from brokers.messages.replay.routing.choices import RETRIES, build_listener_subject, load_choice, save_choice

@@ -1,7 +1,5 @@
 """Limits a replay or deletion to the number of messages that the user confirmed."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Sequence

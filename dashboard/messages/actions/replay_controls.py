@@ -1,7 +1,5 @@
 """Audited actions on an existing replay: pause, resume, cancel, change settings and resolve messages in doubt."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Literal

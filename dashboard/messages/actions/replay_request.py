@@ -1,7 +1,5 @@
 """Defines replay requests and checks that their vhosts, queues and exchanges exist."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace

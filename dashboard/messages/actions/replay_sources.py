@@ -3,8 +3,6 @@
 The dialog refreshes its preview while the user types, so it reads messages only if that uses up no redeliveries.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final

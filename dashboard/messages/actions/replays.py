@@ -1,7 +1,5 @@
 """Audited actions on a new replay: dry run and start. `authorize_replay` has checked the permissions."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta

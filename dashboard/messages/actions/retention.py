@@ -1,7 +1,5 @@
 """Applies a queue's shorter TTL to its collected messages, after an administrator has confirmed the preview."""
 
-from __future__ import annotations
-
 from django.db.models import Max
 
 from brokers.core import clock

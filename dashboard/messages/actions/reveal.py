@@ -1,7 +1,5 @@
 """Lets users see the masked values in messages. This requires a permission and a reason, and is audited."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

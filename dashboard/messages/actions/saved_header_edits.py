@@ -1,7 +1,5 @@
 """The header edits that apply to every replay from a queue. Changing them requires the replay permission."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from typing import cast
 

@@ -1,7 +1,5 @@
 """Limits a replay to the messages that the user selected."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from brokers.messages.models import Scan

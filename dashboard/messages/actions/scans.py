@@ -3,8 +3,6 @@
 Each action requires the peek permission.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from contextlib import AbstractContextManager, suppress
 

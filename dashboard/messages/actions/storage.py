@@ -1,7 +1,5 @@
 """Changes the limits of the archive and the undo copies, and deletes expired messages. Both are audited."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from dataclasses import replace

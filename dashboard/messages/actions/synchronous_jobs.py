@@ -1,7 +1,5 @@
 """Runs a job on archived messages within a request, for the callers that expect the result in the response."""
 
-from __future__ import annotations
-
 import msgspec
 from django.db import DatabaseError
 

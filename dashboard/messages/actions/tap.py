@@ -1,7 +1,5 @@
 """Runs a live tap for one user, with its permission checks and audit entry. Pages, the API and commands share it."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reads a running tap's messages: decoded, masked and searched."""
 
-from __future__ import annotations
-
 import json
 import math
 import time

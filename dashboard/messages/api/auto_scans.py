@@ -1,7 +1,5 @@
 """API endpoints for scanning and collecting dead-letter queues."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Literal

@@ -1,7 +1,5 @@
 """API endpoints for masking rules, schemas, decoding rules and the trace link."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Protects GET requests that have side effects."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 
 from dashboard.core.api.errors import ProblemError

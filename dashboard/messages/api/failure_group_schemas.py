@@ -1,7 +1,5 @@
 """Request and response schemas for queue scans, which group failed messages by cause."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from ninja import Schema

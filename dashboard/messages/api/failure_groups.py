@@ -3,8 +3,6 @@
 A scan stores a copy of the queue's messages. The other endpoints use that copy and never read from the queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict

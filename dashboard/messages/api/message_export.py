@@ -1,7 +1,5 @@
 """Streams scanned messages as a file, for the API and for pages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import msgspec

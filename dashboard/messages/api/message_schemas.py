@@ -1,7 +1,5 @@
 """Request and response schemas for messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Literal
 

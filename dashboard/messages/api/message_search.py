@@ -1,7 +1,5 @@
 """The API endpoint that searches all scanned and archived messages."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """API endpoints that peek at, archive, requeue, publish and purge messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Schemas for the request that starts a replay, and for the result of its dry run."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ninja import Schema

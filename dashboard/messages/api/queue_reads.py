@@ -1,7 +1,5 @@
 """API endpoints that predict a scan, and remove a dead-letter queue's delivery limit."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.http import HttpRequest

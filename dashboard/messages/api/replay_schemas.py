@@ -1,7 +1,5 @@
 """Request and response schemas for existing replays and their messages."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from ninja import Schema

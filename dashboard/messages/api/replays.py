@@ -1,7 +1,5 @@
 """API endpoints that start, control and inspect dead-letter replays."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """API endpoints for the limits and usage of the archive and the undo copies."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from django.http import HttpRequest

@@ -1,7 +1,5 @@
 """API endpoints that preview and run a live tap."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """API endpoints for the undo copies of a replay or a deletion."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The form that adds or changes a rule for following dead-letter queues."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

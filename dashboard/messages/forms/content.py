@@ -1,7 +1,5 @@
 """Forms for managing masking rules, schemas and decoding rules, and for revealing a message's masked values."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The form for editing a message. Fields that the user doesn't change keep their original values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final

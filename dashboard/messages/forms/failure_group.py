@@ -1,7 +1,5 @@
 """The form for adding a note to a group of similar dead letters."""
 
-from __future__ import annotations
-
 from brokers.messages.models import MAX_NOTE
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import PROSE, Text

@@ -1,7 +1,5 @@
 """The form that publishes a message."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The form that publishes a file of messages."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django import forms

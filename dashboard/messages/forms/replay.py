@@ -1,7 +1,5 @@
 """The form that starts a replay."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The form for the limits of the archive and the undo copies."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dashboard.core.forms.base import Form

@@ -4,8 +4,6 @@ Loading this history is slow: for 50 queues on a broker with 10,000, it takes te
 The initial page load therefore uses only the cache, and live updates load the missing history into it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The list of dead-letter queues, built without reading any messages."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Finds queues whose dead letters would be lost, using only the broker's definitions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The sidebar's dead letter count, served from memory without a database query."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from brokers.status.summary import get_cached_dead_letter_totals

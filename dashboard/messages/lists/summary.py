@@ -1,7 +1,5 @@
 """The summary text above the list of dead-letter queues."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Finds the queues whose messages are moving to the archive, by collecting or by an archive job."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the dead letters that scans don't cover, so that groups and searches can say what they leave out."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Links to a queue's archived messages."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.urls import reverse

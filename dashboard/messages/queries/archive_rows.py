@@ -1,7 +1,5 @@
 """Lists all the messages that Warren stores, with why and until when, limited to what a user can see."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Checks on the broker what each mode would do with a queue, before a rule is saved. No message is read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass, replace

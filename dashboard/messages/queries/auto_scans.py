@@ -1,7 +1,5 @@
 """Lists the queues that automatic scan rules cover. Only administrators of all brokers may see the list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 from urllib.parse import urlencode

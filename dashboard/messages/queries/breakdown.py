@@ -1,7 +1,5 @@
 """Splits selected messages by variant or by any field."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any, Final
 

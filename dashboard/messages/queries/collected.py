@@ -1,7 +1,5 @@
 """Leads users and scripts from a collected queue, which is empty in RabbitMQ, to its messages."""
 
-from __future__ import annotations
-
 from django.db.models import Exists, OuterRef, QuerySet
 from django.http import QueryDict
 

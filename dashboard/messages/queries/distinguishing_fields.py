@@ -1,7 +1,5 @@
 """The body fields that distinguish the messages in a list from each other."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final

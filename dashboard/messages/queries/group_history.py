@@ -1,7 +1,5 @@
 """Builds the history of a failure group, which is a set of dead letters with the same error."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

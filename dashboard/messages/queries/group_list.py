@@ -1,7 +1,5 @@
 """Lists failure groups, which are sets of dead letters with the same error."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

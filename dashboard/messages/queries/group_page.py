@@ -1,7 +1,5 @@
 """Loads the details of a group of similar dead letters, for its page and the API."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds an SVG histogram that shows when messages were dead-lettered."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Sequence

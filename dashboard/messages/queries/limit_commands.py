@@ -1,7 +1,5 @@
 """Builds one command per vhost that removes the delivery limit of all its dead-letter queues, from the last poll."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

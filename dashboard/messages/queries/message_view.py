@@ -1,7 +1,5 @@
 """Prepares a message for display, with its masked body, headers, properties and history."""
 
-from __future__ import annotations
-
 import base64
 import datetime as dt
 import re

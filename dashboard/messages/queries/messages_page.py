@@ -1,7 +1,5 @@
 """Builds a page of messages from a peek."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Builds the notice that explains how peeking would affect a queue, without reading any messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the replays whose results a scan doesn't show yet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

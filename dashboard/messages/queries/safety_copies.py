@@ -1,7 +1,5 @@
 """Prepares safety copies for display."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from django.db.models import QuerySet

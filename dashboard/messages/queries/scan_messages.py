@@ -1,7 +1,5 @@
 """Loads the messages stored by a queue scan for display, and decides which actions the user may run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, urlencode

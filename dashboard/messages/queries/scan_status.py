@@ -1,7 +1,5 @@
 """Reports the status of a queue's latest scan and of the background job that scans the queue."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Searches all scans that a user may read, and describes what happened to each message found."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

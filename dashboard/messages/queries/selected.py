@@ -1,7 +1,5 @@
 """Parses the selection of scanned messages from a URL or form, and builds URLs for selections."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

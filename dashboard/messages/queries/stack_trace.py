@@ -3,8 +3,6 @@
 Recognizes the formats of Java, .NET, Python, Node.js, PHP, Ruby and Go. Other lines are shown unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from itertools import groupby

@@ -1,7 +1,5 @@
 """The usage and state of the archive and the undo copies."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.db.models import Sum

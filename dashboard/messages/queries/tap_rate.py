@@ -1,7 +1,5 @@
 """The traffic that RabbitMQ reports for a watched queue or exchange, including what a tap can't see."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.core.text.formats import format_per_second
 from brokers.messages.tap.firehose import TapTarget

@@ -1,7 +1,5 @@
 """Lists the scans that a user may read."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from typing import Final

@@ -1,7 +1,5 @@
 """The template tag that shows whether a dead-letter queue is scanned automatically or collected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import template

@@ -1,7 +1,5 @@
 """Template tags for messages/message_pane.html."""
 
-from __future__ import annotations
-
 from django import template
 from django.urls import reverse
 

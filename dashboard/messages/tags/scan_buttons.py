@@ -1,7 +1,5 @@
 """The Scan button, with the alternatives for a queue that is too long for one scan."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import template

@@ -1,7 +1,5 @@
 """The confirmation that pages require before Warren removes AMQP 1.0 messages from their queue."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 
 from brokers.messages.queues.amqp10_use import has_amqp10_clients

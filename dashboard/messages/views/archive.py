@@ -1,7 +1,5 @@
 """The archive pages, which show messages that Warren removed from their queues and stored."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from http import HTTPStatus
 

@@ -1,7 +1,5 @@
 """The settings for automatic scans and collecting, and the dialog that asks how to follow queues."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from http import HTTPStatus

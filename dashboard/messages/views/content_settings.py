@@ -1,7 +1,5 @@
 """The settings for masking and decoding message contents."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any

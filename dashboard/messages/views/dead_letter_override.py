@@ -1,7 +1,5 @@
 """The dialog that marks a queue as a dead-letter queue or as an ordinary queue."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """The dialog that edits and replays one message from a queue scan or from the archive."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.contrib import messages

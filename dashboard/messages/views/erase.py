@@ -1,7 +1,5 @@
 """The dialogs that permanently delete stored messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

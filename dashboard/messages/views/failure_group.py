@@ -3,8 +3,6 @@
 The views use the stored results of queue scans and never read from a queue.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The failure groups on the Dead letters page."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.core.paginator import Paginator

@@ -1,7 +1,5 @@
 """The notice and the dialog for the policy that removes a dead-letter queue's delivery limit."""
 
-from __future__ import annotations
-
 import json
 from http import HTTPStatus
 from typing import Any

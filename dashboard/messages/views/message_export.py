@@ -1,7 +1,5 @@
 """The dialog that exports selected messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from http import HTTPStatus
 

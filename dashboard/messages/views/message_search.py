@@ -1,7 +1,5 @@
 """The search across all scanned and archived messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, Final

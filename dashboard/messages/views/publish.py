@@ -1,7 +1,5 @@
 """The dialog that publishes one message to a queue or an exchange."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from urllib.parse import urlencode
 

@@ -3,8 +3,6 @@
 The browser uploads the file for the preview and again to publish it, so Warren doesn't store it in between.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """The dialog that replays, moves, archives or deletes the messages of a queue, a selection or the archive."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import replace
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Views for replayed messages whose delivery the broker never confirmed."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

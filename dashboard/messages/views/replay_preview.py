@@ -1,7 +1,5 @@
 """What the replay dialog shows of a dry run, split into warnings and details."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Views for listing, showing and controlling replays."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render

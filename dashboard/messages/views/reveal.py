@@ -1,7 +1,5 @@
 """The dialogs that reveal the masked values of a message or a ledger. The result is rendered once and never stored."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any, Final
 

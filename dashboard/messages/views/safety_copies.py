@@ -1,7 +1,5 @@
 """The messages of an Archive row that has safety copies, and the dialogs that move or delete them."""
 
-from __future__ import annotations
-
 from itertools import zip_longest
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """Views for scanning a dead-letter queue and browsing the stored results."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Any, Final

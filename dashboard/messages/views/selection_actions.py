@@ -1,7 +1,5 @@
 """The checks, warnings and errors that pages show for actions on selected messages."""
 
-from __future__ import annotations
-
 from collections import Counter
 from http import HTTPStatus
 from typing import Final

@@ -1,7 +1,5 @@
 """Settings › Messages: automatic scans, storage, masking and decoding."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.forms import model_to_dict

@@ -1,7 +1,5 @@
 """The settings for the archive and the undo copies."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect

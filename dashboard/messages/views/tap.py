@@ -1,7 +1,5 @@
 """The Watch live page of a queue or exchange. Loading it starts no tap."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """Renders a running tap for its page, at a rate that a browser can display."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Explains on any page why a stored message can't be loaded."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.http import HttpRequest, HttpResponse

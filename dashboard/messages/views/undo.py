@@ -1,7 +1,5 @@
 """The dialogs that put back or erase the messages that a job removed."""
 
-from __future__ import annotations
-
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse

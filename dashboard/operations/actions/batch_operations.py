@@ -1,7 +1,5 @@
 """Runs one operation on many objects, such as queues. Small batches run in the request, and large ones in a job."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass

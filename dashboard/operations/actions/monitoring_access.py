@@ -1,7 +1,5 @@
 """Gives the RabbitMQ user that Warren monitors with access to the vhosts that are created through Warren."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Previews and runs a single broker operation for the pages, the API and the MCP tools."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

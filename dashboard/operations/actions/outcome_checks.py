@@ -1,7 +1,5 @@
 """A job that checks whether the broker made a change even though the request timed out, and updates the audit log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db import transaction

@@ -1,7 +1,5 @@
 """Closes the connections that keep revoked access, because RabbitMQ doesn't recheck a running client."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress

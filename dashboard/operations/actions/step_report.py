@@ -1,7 +1,5 @@
 """Runs a list of broker operations and summarizes their outcomes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Runs operations on a broker. Before each one, it checks for message loss and records how to undo the operation."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Undoes an action in the audit log by running the undo steps that were recorded with it, in reverse order."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

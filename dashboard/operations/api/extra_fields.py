@@ -1,7 +1,5 @@
 """Decides whether an operation's unknown request fields can be ignored."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Generates an API endpoint for each broker operation, and provides the undo endpoint."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Literal, cast
 

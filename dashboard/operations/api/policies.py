@@ -1,7 +1,5 @@
 """`/brokers/{id}/policies`: the policies and operator policies of a vhost."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import Http404, HttpRequest

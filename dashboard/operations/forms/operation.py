@@ -1,7 +1,5 @@
 """Builds the form for a broker operation from the operation's field definitions."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any

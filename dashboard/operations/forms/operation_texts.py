@@ -4,8 +4,6 @@ When an object is edited, only the fields that the user changed are saved. This 
 concurrent changes, or values that the form can't display.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

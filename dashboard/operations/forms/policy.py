@@ -1,7 +1,5 @@
 """The form that creates or edits a policy or an operator policy."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

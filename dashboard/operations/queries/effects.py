@@ -1,7 +1,5 @@
 """Describes the side effects of an operation and whether it can be undone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 All functions can raise BrokerError.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

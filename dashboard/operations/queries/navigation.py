@@ -1,7 +1,5 @@
 """Helpers for operation forms: the vhosts that a user may choose, and the URL to redirect to."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import parse_qs, urlsplit

@@ -3,8 +3,6 @@
 All functions can raise BrokerError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final

@@ -6,8 +6,6 @@ and queues on the messages' route are read, unless a full queue has a dead-lette
 All functions can raise BrokerError.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from collections import defaultdict, deque

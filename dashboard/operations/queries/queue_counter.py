@@ -4,8 +4,6 @@ The management API's statistics are up to five seconds old, so the counts come f
 possible. Messages in a stream and unacked messages in a quorum queue can only be counted from the statistics.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator

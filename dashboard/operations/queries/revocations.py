@@ -1,7 +1,5 @@
 """Finds what a change of permissions does to open connections. All functions can raise BrokerError."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 

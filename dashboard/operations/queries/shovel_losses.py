@@ -1,7 +1,5 @@
 """Counts the messages that a full queue would drop to make room for a shovel's messages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

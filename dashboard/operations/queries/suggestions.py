@@ -1,7 +1,5 @@
 """Autocomplete suggestions for operation forms."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Fetches a vhost's settings and lists the operations that can change them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The state of an operation's form during one request."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The page that shows the progress and failures of a background job, such as a bulk operation or an undo."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render

@@ -1,7 +1,5 @@
 """The pages that run and undo operations on a broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 from urllib.parse import urlencode, urlsplit

@@ -1,7 +1,5 @@
 """The list of policies, the page of one policy, and the dialog that saves one."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

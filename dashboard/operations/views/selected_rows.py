@@ -1,7 +1,5 @@
 """Bulk operations on the rows selected in a list, with a confirmation and a result message."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import Any

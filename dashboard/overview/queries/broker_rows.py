@@ -1,7 +1,5 @@
 """Builds the broker table on the Overview page."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

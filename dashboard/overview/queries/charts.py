@@ -1,7 +1,5 @@
 """Builds the Overview page's charts of queue depth, consumer lag and publisher confirms."""
 
-from __future__ import annotations
-
 import glob
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 The values leave out brokers that have no current data, and the page shows a note when that happens.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The Overview page: top problems, recent activity, headline values and the broker table."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import numpy as np

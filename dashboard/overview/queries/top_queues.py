@@ -1,7 +1,5 @@
 """Ranks queues by depth and by consumer lag for the Overview page's charts."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 

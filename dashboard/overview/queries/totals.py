@@ -3,8 +3,6 @@
 Only clients of the live protocol use this topic.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Iterable, Sequence

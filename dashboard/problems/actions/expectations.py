@@ -1,7 +1,5 @@
 """Audited actions that mark a fault as expected, and undo that."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """The audited action that marks a failure group as resolved or unresolved."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState
 from brokers.problems.scans import sync_failure_problems

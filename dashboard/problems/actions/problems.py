@@ -1,7 +1,5 @@
 """Audited actions on detected problems: acknowledging and silencing one or more problems of a broker."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 

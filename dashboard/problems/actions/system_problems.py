@@ -1,7 +1,5 @@
 """Audited actions on system problems. They require the operator role on all brokers."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.findings.models import SystemProblem
 from dashboard.accounts.audit import ActionRefusedError, Actor, act

@@ -1,7 +1,5 @@
 """`/expectations`: the problems that are marked as expected."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The API endpoint that marks a failure group as resolved or unresolved."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 from ninja import Router
 

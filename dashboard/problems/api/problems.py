@@ -1,7 +1,5 @@
 """`/problems`: health checks, alerts, advice and permission findings as one list."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`/system/problems`: Warren's own faults. They aren't in `/problems`, whose clients expect a broker in each item."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds the chart in a problem's details."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Explains why the problem list may be incomplete: some checks are pending, late, failed or truncated."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from brokers.core import clock

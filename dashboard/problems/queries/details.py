@@ -1,7 +1,5 @@
 """The details of one problem: its chart, the changes around its start, and who was notified."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

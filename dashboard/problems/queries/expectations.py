@@ -1,7 +1,5 @@
 """Lists the expectations and work patterns that a user may see."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

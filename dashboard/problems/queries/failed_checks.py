@@ -1,7 +1,5 @@
 """Names the checks that crashed or hung, so that no page claims that there are no problems."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from brokers.alerts.apps import EVALUATION, RULE_PART

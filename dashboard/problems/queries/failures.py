@@ -1,7 +1,5 @@
 """Reads the exceptions behind a problem from stored scans, without contacting the broker."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """Filters the problem list and groups an incident, or similar problems, into one row."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Applies a user's grants to problems."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from brokers.problems.problem import Problem

@@ -1,7 +1,5 @@
 """Summarizes the problems that share a row: an incident, or many similar problems."""
 
-from __future__ import annotations
-
 import zlib
 from collections import Counter
 from collections.abc import Mapping, Sequence

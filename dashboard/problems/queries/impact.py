@@ -1,7 +1,5 @@
 """Counts the messages that a problem or a queue's incident affects."""
 
-from __future__ import annotations
-
 from brokers.core.text import formats
 from brokers.findings.codes import Code
 from brokers.metrics.series.metrics import Kind

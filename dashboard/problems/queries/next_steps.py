@@ -1,7 +1,5 @@
 """Chooses the buttons that a problem's page offers as the next step."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Reports who was notified about a problem, or why nobody was."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

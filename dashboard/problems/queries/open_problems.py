@@ -3,8 +3,6 @@
 Every page that shows a number of problems gets it from this module.
 """
 
-from __future__ import annotations
-
 import heapq
 import time
 from collections.abc import Hashable, Iterable, Sequence

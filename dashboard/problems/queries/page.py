@@ -1,7 +1,5 @@
 """Builds the problem list page."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Sequence

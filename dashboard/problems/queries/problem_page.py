@@ -1,7 +1,5 @@
 """Builds the page of a problem, which shows the whole incident if the problem is a symptom of a failing queue."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

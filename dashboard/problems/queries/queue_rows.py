@@ -1,7 +1,5 @@
 """Lists the problems on a queue's page, including its symptoms on dead-letter queues."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial

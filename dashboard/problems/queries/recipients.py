@@ -1,7 +1,5 @@
 """Finds who gets each row of the problem list."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

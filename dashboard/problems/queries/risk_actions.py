@@ -1,7 +1,5 @@
 """Gives a permission risk the actions that it has under Access. See templates/access/finding.html."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from urllib.parse import parse_qs, urlsplit
 

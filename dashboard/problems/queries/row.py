@@ -1,7 +1,5 @@
 """A row of the problem list. `rows.py` builds it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

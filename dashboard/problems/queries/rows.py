@@ -3,8 +3,6 @@
 Formatting is slow because it reads metrics and their history, so pass only the problems that will be shown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The Silenced tab: everything that keeps a problem or a recommendation quiet, as rows of one list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

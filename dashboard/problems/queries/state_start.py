@@ -1,7 +1,5 @@
 """Uses the recorded history to find when a queue entered its current consumer state, such as "No consumers"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

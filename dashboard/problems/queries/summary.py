@@ -1,7 +1,5 @@
 """Builds the summary sentences at the top of the Overview and Problems pages."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Lists the system problems that a user may see."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

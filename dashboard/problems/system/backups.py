@@ -1,7 +1,5 @@
 """The health of `warren backup` and of the nightly definitions backups."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator
 from dataclasses import dataclass

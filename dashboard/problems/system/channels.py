@@ -1,7 +1,5 @@
 """Finds failing notification channels, and the alerts that they haven't delivered."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Forecasts when the database's disk will be too full for polling."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise

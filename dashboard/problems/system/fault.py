@@ -1,7 +1,5 @@
 """What the self-check finds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Pings a dead man's switch URL, such as a Healthchecks check, while polling, evaluating and delivering all work."""
 
-from __future__ import annotations
-
 import logging
 
 from django.conf import settings

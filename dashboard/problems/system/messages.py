@@ -1,7 +1,5 @@
 """The text of system problems' notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from django.urls import reverse

@@ -1,7 +1,5 @@
 """Queues the notifications of system problems. The caller locks the problem's row in a transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from django.db.models import QuerySet

@@ -1,7 +1,5 @@
 """Describes Warren's own health in words, for Settings › Brokers and `doctor`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """The periodic task that opens and resolves system problems."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 

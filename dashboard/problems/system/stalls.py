@@ -1,7 +1,5 @@
 """Notices that polling, delivery or a task has stopped without an error, for example because a process is down."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

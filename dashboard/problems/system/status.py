@@ -1,7 +1,5 @@
 """The facts about Warren's own health that Settings › Brokers, /metrics, `doctor` and the heartbeat share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """The health of periodic tasks and their parts, summarized over all brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Finds the API tokens that something still uses, and that are about to expire."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Views that acknowledge and silence a problem, an incident or a group of similar problems."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Views that set a queue's work pattern, and end a silence that lasts until its problem gets worse."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.contrib import messages

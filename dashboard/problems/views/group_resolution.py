@@ -1,7 +1,5 @@
 """The view that marks a failure group as resolved or unresolved."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect

@@ -1,7 +1,5 @@
 """The lists of problems and recommendations, and the page of one problem."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from django.http import Http404, HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The Silenced tab of the Problems page."""
 
-from __future__ import annotations
-
 from django.core.paginator import Paginator
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render

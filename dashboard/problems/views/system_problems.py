@@ -1,7 +1,5 @@
 """The view that acknowledges a system problem, or removes the acknowledgment."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect

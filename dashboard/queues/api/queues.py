@@ -1,7 +1,5 @@
 """API endpoints that return a queue's details and set whether it counts as a dead-letter queue."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """The API's schemas for super streams, and for the lag of stream consumers."""
 
-from __future__ import annotations
-
 from ninja import Schema
 from pydantic import Field
 

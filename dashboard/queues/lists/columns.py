@@ -1,7 +1,5 @@
 """The columns of the queue list. To show another metric in the list, just add a column here."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The queue list, for one broker or all brokers that the user can access."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

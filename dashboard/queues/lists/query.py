@@ -1,7 +1,5 @@
 """The filters of the queue list."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.core.units.patterns import parse_pattern_list

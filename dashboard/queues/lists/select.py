@@ -1,7 +1,5 @@
 """Filters and sorts the queue list with vectorized operations."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

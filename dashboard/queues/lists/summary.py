@@ -1,7 +1,5 @@
 """The summary text above the queue list."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.core.text import formats

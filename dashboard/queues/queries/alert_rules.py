@@ -1,7 +1,5 @@
 """Lists the alert thresholds that apply to a queue."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from operator import attrgetter
 

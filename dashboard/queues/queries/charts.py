@@ -1,7 +1,5 @@
 """The stacked charts on a queue's page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from urllib.parse import urlencode
 

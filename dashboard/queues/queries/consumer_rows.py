@@ -1,7 +1,5 @@
 """The rows of a queue's consumer table."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Reads a queue's current metrics, noting when each value was measured or why it is unknown."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

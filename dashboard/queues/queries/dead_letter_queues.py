@@ -1,7 +1,5 @@
 """Finds the dead-letter queues of a queue."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

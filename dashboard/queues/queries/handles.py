@@ -1,7 +1,5 @@
 """Finds a consumer's connection from the opaque ID submitted in a form."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from django.utils.crypto import constant_time_compare

@@ -1,7 +1,5 @@
 """Builds the live-updating values, sparklines and captions of a queue's metric tiles."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Mapping

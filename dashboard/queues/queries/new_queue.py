@@ -1,7 +1,5 @@
 """Previews the policies and settings that would apply to a new queue."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The Message outcomes card of a queue's page."""
 
-from __future__ import annotations
-
 import math
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The Overview tab of a queue: its status, metrics and definition."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from dataclasses import dataclass, replace

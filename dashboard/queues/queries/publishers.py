@@ -1,7 +1,5 @@
 """The clients that may be publishing to a queue."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

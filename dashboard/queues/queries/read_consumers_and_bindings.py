@@ -5,8 +5,6 @@ requests are made as the monitoring user and don't read any messages. The result
 by everyone who is viewing the queue.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Suggests queues with similar names when a queue doesn't exist or is hidden from the user."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ If several descriptions apply, the first of these is used:
 - The last poll recorded a state for the queue's consumers, such as "stalled".
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

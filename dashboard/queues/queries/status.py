@@ -1,7 +1,5 @@
 """Builds the status badges and the problem list at the top of the queue page."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field, replace
 

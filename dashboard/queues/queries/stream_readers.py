@@ -3,8 +3,6 @@
 The data is refreshed whenever Warren fetches the broker's definitions.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Sequence
 from dataclasses import dataclass

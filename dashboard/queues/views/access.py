@@ -1,7 +1,5 @@
 """The Access tab of a queue. The same view shows who can use an exchange."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path

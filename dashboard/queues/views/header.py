@@ -1,7 +1,5 @@
 """Builds the template context for the header that all tabs of the queue page share."""
 
-from __future__ import annotations
-
 from typing import Literal
 from urllib.parse import urlencode
 

@@ -3,8 +3,6 @@
 The queue is read only when a user asks for it, and peeked messages are not stored.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """The form for declaring a queue, with a preview of the policies that will apply to it."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The page at /brokers/<id>/queue and its tabs. The Messages and Access tabs have their own modules."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.contrib import messages

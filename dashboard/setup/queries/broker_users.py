@@ -1,7 +1,5 @@
 """Whether Warren's RabbitMQ users have the permissions that its features require."""
 
-from __future__ import annotations
-
 from django.urls import reverse
 
 from brokers.core.text import formats

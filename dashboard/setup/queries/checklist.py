@@ -1,7 +1,5 @@
 """The checklist's items. Only administrators of all brokers may see them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

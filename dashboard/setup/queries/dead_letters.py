@@ -1,7 +1,5 @@
 """Whether Warren scans or collects each broker's dead-letter queues."""
 
-from __future__ import annotations
-
 from django.urls import reverse
 
 from brokers.core.text.wording import format_quantity

@@ -1,7 +1,5 @@
 """Whether Warren itself is monitored and backed up."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 

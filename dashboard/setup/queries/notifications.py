@@ -1,7 +1,5 @@
 """Whether notifications arrive, and link back to Warren."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.urls import reverse
 

@@ -1,7 +1,5 @@
 """Turns exceptions in API endpoints into error responses."""
 
-from __future__ import annotations
-
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import NinjaAPI

@@ -1,7 +1,5 @@
 """Builds and serves the OpenAPI document at `/openapi.json`."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The API's URL patterns, including a JSON 404 for unknown URLs."""
 
-from __future__ import annotations
-
 from django.contrib.auth.decorators import login_not_required
 from django.http import HttpRequest, HttpResponse
 from django.urls import re_path

@@ -3,8 +3,6 @@
 The ORM takes many times longer to build these queries than the database takes to run them.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from django.db import connection

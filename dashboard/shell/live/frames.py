@@ -1,7 +1,5 @@
 """Builds the WebSocket frames for live page updates."""
 
-from __future__ import annotations
-
 import datetime as dt
 from bisect import bisect_left
 from collections.abc import Hashable

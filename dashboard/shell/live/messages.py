@@ -1,7 +1,5 @@
 """The messages that a browser can send on the WebSocket, and their limits."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The exception that rejects a live subscription to a missing or inaccessible object."""
 
-from __future__ import annotations
-
 
 class SubscriptionRefused(Exception):  # noqa: N818 # it is an answer, not a failure
     """Raised to reject or end a live subscription. `detail` is the error message shown to the user.

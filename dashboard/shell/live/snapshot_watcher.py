@@ -7,8 +7,6 @@ Once a second, the task also recomputes the status of every broker, because a br
 snapshot that would trigger an update.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Hashable, Mapping

@@ -4,8 +4,6 @@ The protocol is described in docs/reference/integrate/live-protocol.md. Invalid 
 traceback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import logging

@@ -4,8 +4,6 @@ An update is sent only after the browser acknowledges the previous one. Updates 
 skips to the newest data.
 """
 
-from __future__ import annotations
-
 from asyncio import Task
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Connects a WebSocket to its live tap. The tap runs in the socket's own process, and ends with the socket."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import logging

@@ -1,7 +1,5 @@
 """A separate thread pool for live updates, so that they and HTTP requests never block each other."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -8,8 +8,6 @@ Users with the same permissions share the result. The function must therefore de
 user's identity, unless the topic's `is_personal` returns True.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Sockets with the same parameters and permissions share one result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import logging

@@ -1,7 +1,5 @@
 """The actions in the command palette, such as "purge orders" or "declare queue"."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 

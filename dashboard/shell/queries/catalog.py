@@ -3,8 +3,6 @@
 The lists come from data that Warren already has, so a search never waits for a broker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache

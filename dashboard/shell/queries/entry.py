@@ -1,7 +1,5 @@
 """One row of the command palette."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

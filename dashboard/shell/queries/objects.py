@@ -1,7 +1,5 @@
 """Searches brokers, queues and other objects by name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from heapq import nsmallest

@@ -1,7 +1,5 @@
 """Builds the command palette's search results."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Builds the links to favorites and saved views for the sidebar and the command palette."""
 
-from __future__ import annotations
-
 from brokers.core.text.formats import format_display_name
 from brokers.core.text.queue_links import build_exchange_url, build_queue_url
 from dashboard.accounts.models import Pin

@@ -1,7 +1,5 @@
 """A gallery of every UI component in every state, rendered with the same tags and formats as real pages."""
 
-from __future__ import annotations
-
 import math
 
 from django.http import HttpRequest, HttpResponse

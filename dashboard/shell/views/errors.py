@@ -1,7 +1,5 @@
 """Error pages that explain the problem inside Warren's layout."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from django.middleware.csrf import REASON_BAD_ORIGIN
 from django.shortcuts import render

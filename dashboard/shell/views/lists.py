@@ -1,7 +1,5 @@
 """The list pages for all brokers and for one broker, such as `/queues` and `/brokers/<id>/queues`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

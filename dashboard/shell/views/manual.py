@@ -1,7 +1,5 @@
 """Serves the manual, a static site that MkDocs builds."""
 
-from __future__ import annotations
-
 from django.core.exceptions import SuspiciousFileOperation
 from django.http import Http404, HttpRequest
 from django.http.response import HttpResponseBase

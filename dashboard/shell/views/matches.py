@@ -1,7 +1,5 @@
 """Lists what a form's selection matches while the user types. See templates/common/queues/selection.html."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path

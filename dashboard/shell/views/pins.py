@@ -3,8 +3,6 @@
 Each returns the updated sidebar fragment, or a plain-text error.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 from django.forms import Form

@@ -1,7 +1,5 @@
 """The results of changes whose page the user left before the response arrived (static/js/core/submissions.js)."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Final
 

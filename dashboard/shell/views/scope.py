@@ -1,7 +1,5 @@
 """Views for choosing the current broker and vhost."""
 
-from __future__ import annotations
-
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path

@@ -1,7 +1,5 @@
 """The command palette's results, and the search page that lists all matching objects."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse

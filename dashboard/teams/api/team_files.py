@@ -1,7 +1,5 @@
 """API endpoints that export and import all teams as one YAML file, in the `warren teams` format."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """API endpoints for teams, and for each queue's owner, description and runbook."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any
 

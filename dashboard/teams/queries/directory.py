@@ -4,8 +4,6 @@ A user with access to all brokers sees every team. Other users see the teams the
 queues or queue patterns in vhosts that the user can access.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The data for the list of teams and for one team's page."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """The queues that nobody owns, with their consumers and a suggested owner."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Views for assigning owners to queues: the list of unowned queues, and the "Edit queue profile" dialog."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from urllib.parse import parse_qs
 

@@ -1,7 +1,5 @@
 """Settings › Members › Teams: the list, one team, and the dialogs that edit a team."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from django.contrib import messages

@@ -1,7 +1,5 @@
 """Validates notes submitted through the form or the API."""
 
-from __future__ import annotations
-
 import unicodedata
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Determines which notes a user may read and change."""
 
-from __future__ import annotations
-
 from django.db.models import Q, QuerySet
 from django.http import Http404
 

@@ -1,7 +1,5 @@
 """API endpoints for chart annotations, such as deploys and incidents."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """`/timeline`: changes, deploys, replays, node events and alerts, newest first."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from django.http import HttpRequest

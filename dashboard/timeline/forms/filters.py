@@ -1,7 +1,5 @@
 """The timeline's filters."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from django import forms

@@ -1,7 +1,5 @@
 """The form for adding a note to the timeline."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 from urllib.parse import quote, unquote

@@ -1,7 +1,5 @@
 """Turns audit log entries into timeline events for the changes made through Warren."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads timeline events for alerts that fired."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import groupby, islice

@@ -1,7 +1,5 @@
 """Provides the icon, label and link with which each kind of action appears on the timeline and in charts."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import urlencode
 

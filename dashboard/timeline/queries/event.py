@@ -1,7 +1,5 @@
 """The data types for timeline events."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from typing import NamedTuple

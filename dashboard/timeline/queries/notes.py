@@ -1,7 +1,5 @@
 """Turns annotations, such as deploys, rollbacks and incidents, into timeline events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from itertools import chain, islice

@@ -1,7 +1,5 @@
 """Reads the timeline events that polling detects: changes to configuration, consumers, nodes and permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import groupby, islice
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the timeline events that describe a period rather than a change: temporary queues and Warren's downtime."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from django.db.models import Q, Value

@@ -3,8 +3,6 @@
 Users with the same permissions get the same timeline, so their live updates can share one result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from typing import Final

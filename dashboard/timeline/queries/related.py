@@ -1,7 +1,5 @@
 """Answers "What changed?" for a problem's page and its notifications, with only the events linked to its object."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Selects timeline events by broker, vhost and object, within the user's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Detects timeline changes, so that open pages can refresh."""
 
-from __future__ import annotations
-
 from dashboard.accounts.rights import Rights
 from dashboard.core.cells import hash_static_content
 from dashboard.timeline.queries.read import read_timeline

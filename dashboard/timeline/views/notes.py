@@ -1,7 +1,5 @@
 """The view that removes a note from the timeline and returns to the chart that showed it."""
 
-from __future__ import annotations
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render

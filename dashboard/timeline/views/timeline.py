@@ -1,7 +1,5 @@
 """The Timeline page, its dialog for new notes, and the Activity tab of an object."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Collection
 from itertools import groupby

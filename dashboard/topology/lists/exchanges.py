@@ -1,7 +1,5 @@
 """The exchange list, for one broker or all brokers that the user can access."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The list of shovels and federation links, for one broker or all brokers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

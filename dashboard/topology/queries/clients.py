@@ -1,7 +1,5 @@
 """Fetches a vhost's clients while the topology page is open."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.access.usage.publishers import resolve_unknown_exchanges

@@ -1,7 +1,5 @@
 """Lays out the topology as SVG boxes and lines, with messages flowing from left to right."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Provides each topology node's metrics, health color and link."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Parses and answers the routing queries on a vhost's topology page."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field

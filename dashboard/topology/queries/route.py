@@ -1,7 +1,5 @@
 """Describes the route that a message takes, and the routes into a queue, for the topology page."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.core.text.wording import join_names

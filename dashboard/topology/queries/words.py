@@ -1,7 +1,5 @@
 """Describes bindings and dead-letter outcomes for the topology page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

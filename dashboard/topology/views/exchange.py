@@ -1,7 +1,5 @@
 """The page at /brokers/<id>/exchange: one exchange with its bindings."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from django.http import HttpRequest, HttpResponse

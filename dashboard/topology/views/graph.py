@@ -1,7 +1,5 @@
 """The topology page, which draws a vhost's message flow and traces the route of a message."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The page that previews, tests and creates a retry topology for a queue."""
 
-from __future__ import annotations
-
 import json
 from http import HTTPStatus
 

@@ -1,7 +1,5 @@
 """Fixtures that create users and vhosts on a real broker that is registered in Warren."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Authorization of access edits for every role, through pages, the API and the command."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from typing import Any

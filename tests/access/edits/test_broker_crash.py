@@ -1,7 +1,5 @@
 """Resuming and undoing a plan for 100 vhosts after the broker is killed partway through."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

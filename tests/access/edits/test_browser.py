@@ -1,7 +1,5 @@
 """Browser test for fixing a finding, undoing the fix, and showing a new password once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Plan previews: the warnings and errors shown before a plan is applied."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each access edit on real brokers: its effect, the settings it preserves, and its undo."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.models import PlanState

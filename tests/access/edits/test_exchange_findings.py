@@ -1,7 +1,5 @@
 """Findings about other applications' exchanges agree with the broker."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

@@ -1,7 +1,5 @@
 """Findings and plans agree with what a user can really do on the broker."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

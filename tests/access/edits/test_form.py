@@ -1,7 +1,5 @@
 """The access edit form, and plan files in different encodings."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

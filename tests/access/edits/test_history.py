@@ -1,7 +1,5 @@
 """Access history: changes on a broker, their authors, and diffs between two times."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access import change_detection, history

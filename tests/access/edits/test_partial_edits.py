@@ -1,7 +1,5 @@
 """Edits that set only some of the three permissions and leave the others unchanged."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from brokers.access.plans.drafts import build_plan_draft, compute_plan_fingerprint

@@ -1,7 +1,5 @@
 """The plan page for running, interrupted and finished plans."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome

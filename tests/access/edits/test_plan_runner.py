@@ -1,7 +1,5 @@
 """Applying plans while others change the broker: their changes are preserved and attributed to them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Retention of access history and plans."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access import tasks

@@ -1,7 +1,5 @@
 """Changes made in Warren that something else reverts, on a real broker."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.models import AccessChange

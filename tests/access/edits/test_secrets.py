@@ -1,7 +1,5 @@
 """New passwords are shown once; passwords and hashes are never stored or logged."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

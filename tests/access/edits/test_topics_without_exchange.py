@@ -3,8 +3,6 @@
 RabbitMQ can clear them only together with all of the user's topic permissions in the vhost.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.models import PlanState

@@ -1,7 +1,5 @@
 """Fixtures for a fake broker with realistic permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

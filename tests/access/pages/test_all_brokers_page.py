@@ -1,7 +1,5 @@
 """The Access page for all brokers, and its CSV export."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

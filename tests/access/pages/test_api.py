@@ -1,7 +1,5 @@
 """API endpoints for permission checks and findings."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

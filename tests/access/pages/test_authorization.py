@@ -1,7 +1,5 @@
 """Required roles and accessibility of every access page."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Browser test for the permission check form and the permission matrix."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

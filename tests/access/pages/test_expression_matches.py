@@ -1,7 +1,5 @@
 """Matching an expression against many names at once gives the same results as the reference engine."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

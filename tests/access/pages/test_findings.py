@@ -1,7 +1,5 @@
 """The findings page and accepted risks."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from html import unescape

@@ -1,7 +1,5 @@
 """Answers about open connections, for external backends and for a broker that doesn't list its connections."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.history import record_access_changes

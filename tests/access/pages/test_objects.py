@@ -1,7 +1,5 @@
 """The access pages for a user, vhost, queue and exchange, and their CSV exports."""
 
-from __future__ import annotations
-
 import csv
 import io
 

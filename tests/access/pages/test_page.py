@@ -1,7 +1,5 @@
 """The permission check form and the matrix of users and vhosts."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The patterns of a single vhost, and the matches that the editor lists while you type."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 

@@ -1,7 +1,5 @@
 """Typing a permission pattern in a browser, against a real broker."""
 
-from __future__ import annotations
-
 import pytest
 from django.conf import settings
 from playwright.sync_api import expect

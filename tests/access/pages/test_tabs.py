@@ -1,7 +1,5 @@
 """The Users and Vhosts tabs, the totals on /access, and the vhost scope of all tabs."""
 
-from __future__ import annotations
-
 import re
 
 from django.test import Client

@@ -1,7 +1,5 @@
 """Who can act through Warren, compared with what each account and token can do to a real queue."""
 
-from __future__ import annotations
-
 import csv
 import dataclasses
 import datetime as dt

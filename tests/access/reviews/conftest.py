@@ -1,7 +1,5 @@
 """A vhost on a real broker, with users whose usage is stored in Warren."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

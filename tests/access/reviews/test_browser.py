@@ -1,7 +1,5 @@
 """A whole review in a browser, from its start to the printed report."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

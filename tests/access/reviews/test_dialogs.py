@@ -1,7 +1,5 @@
 """The suggestion dialog and its patterns."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.reviews.models import Entry

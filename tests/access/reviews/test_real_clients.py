@@ -1,7 +1,5 @@
 """Real pika, Celery and cron-style clients keep working under every suggestion, and lose each other's queues."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

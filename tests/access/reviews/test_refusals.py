@@ -1,7 +1,5 @@
 """What Warren reports, and to whom, after a plan has taken access away."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """What a report claims, who can read it, and how it prints."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

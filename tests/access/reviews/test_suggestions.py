@@ -1,7 +1,5 @@
 """Suggestions cover all observed usage, keep what can't be observed, and grant nothing new."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

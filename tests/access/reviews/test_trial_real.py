@@ -1,7 +1,5 @@
 """A trial and a real refusal, with Warren's own processes, a browser, a webhook and an SMTP server."""
 
-from __future__ import annotations
-
 import email
 import email.policy
 import re

@@ -1,7 +1,5 @@
 """Trials of plans on a real broker, with stored usage."""
 
-from __future__ import annotations
-
 import uuid
 
 import pika

@@ -1,7 +1,5 @@
 """A review through the REST API and the pages, while others change the same things."""
 
-from __future__ import annotations
-
 import csv
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """A vhost on a real broker, with a user whose clients are running."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A revocation closes the connections that lose their vhost or their queue, and checks afterward."""
 
-from __future__ import annotations
-
 import io
 import json
 

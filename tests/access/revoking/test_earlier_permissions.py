@@ -1,7 +1,5 @@
 """A connection can keep any permission that its user has had since it opened."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.history import record_access_changes

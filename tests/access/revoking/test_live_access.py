@@ -1,7 +1,5 @@
 """Every answer about access includes the clients that a real broker still serves after a revocation."""
 
-from __future__ import annotations
-
 import io
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A broker with the event and log exchanges, and helpers for acting as its users."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

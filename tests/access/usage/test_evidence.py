@@ -1,7 +1,5 @@
 """Storage limits, coverage, blind spots and parsing, without a broker."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Findings that are based on usage."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings

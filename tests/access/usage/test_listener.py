@@ -1,7 +1,5 @@
 """The event listener against a real broker."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

@@ -1,7 +1,5 @@
 """Usage from polling alone, and its pages and API, on a broker without the event exchange."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.usage.evidence import read_user_activity

@@ -1,7 +1,5 @@
 """Findings about access to the queues of other applications."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.analysis.index import restrict_to_vhosts

@@ -1,7 +1,5 @@
 """A live tap is not usage, but an application can't hide behind a tap's names."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.usage.channels import ChannelTracker

@@ -1,7 +1,5 @@
 """The usage of temporary queues is stored by family, and suggestions cover each queue."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

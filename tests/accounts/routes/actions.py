@@ -1,7 +1,5 @@
 """Reads actions.txt, the table of changing actions."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

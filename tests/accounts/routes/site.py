@@ -1,7 +1,5 @@
 """Lists Warren's routes, and sends requests to them as different members. Every request is rolled back."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import logging

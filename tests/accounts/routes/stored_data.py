@@ -1,7 +1,5 @@
 """One stored object of every kind that a URL can name. Everything in the vhost `theirs` contains `classified`."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Signing in and enrolling through Warren's pages."""
 
-from __future__ import annotations
-
 import time
 from base64 import b32decode
 from typing import Any

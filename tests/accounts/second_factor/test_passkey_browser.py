@@ -1,7 +1,5 @@
 """A passkey with Chromium's virtual authenticator, and a lost phone."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

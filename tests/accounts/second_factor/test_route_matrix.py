@@ -1,7 +1,5 @@
 """Without a second factor, an administrator with the correct password can reach only the form."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import Any
 

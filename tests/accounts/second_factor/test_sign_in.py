@@ -1,7 +1,5 @@
 """Enrolling, signing in with codes, and recovering."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from io import StringIO

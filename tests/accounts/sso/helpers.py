@@ -1,7 +1,5 @@
 """Shortcuts for the single sign-on tests."""
 
-from __future__ import annotations
-
 from django.test import Client
 
 from brokers.registry.models import Broker

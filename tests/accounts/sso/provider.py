@@ -1,7 +1,5 @@
 """Runs npm's oidc-provider, a certified OpenID provider, on loopback."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Settings, ID tokens and claims that a well-behaved provider doesn't produce."""
 
-from __future__ import annotations
-
 import time
 
 import jwt

@@ -1,7 +1,5 @@
 """Sends requests to identity providers on loopback that are down, slow, untrusted or send too much."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Group mappings and their preview, on the settings page and in the API."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.teams.models import Team

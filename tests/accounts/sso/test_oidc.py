@@ -1,7 +1,5 @@
 """Tests OpenID Connect identities, account linking and revocation against a real provider."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from urllib.parse import urljoin
 

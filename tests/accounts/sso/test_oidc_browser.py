@@ -1,7 +1,5 @@
 """A running Warren, a real provider and Chromium: the first sign-in, and each way that sign-in fails."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

@@ -1,7 +1,5 @@
 """Sign-in by proxy headers, which count only on connections from the configured addresses."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

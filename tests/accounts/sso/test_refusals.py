@@ -1,7 +1,5 @@
 """Refused single sign-on attempts in the audit log."""
 
-from __future__ import annotations
-
 import pytest
 
 from dashboard.accounts.models import AuditEntry, Role

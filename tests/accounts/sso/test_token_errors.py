@@ -1,7 +1,5 @@
 """Replays providers' token endpoint errors, taken from their sources, documentation and users' reports."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

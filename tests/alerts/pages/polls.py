@@ -1,7 +1,5 @@
 """Helpers that store polls in a running Warren. Call them through `manage.py shell -c`."""
 
-from __future__ import annotations
-
 import time
 
 from django.db import transaction

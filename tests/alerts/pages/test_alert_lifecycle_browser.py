@@ -1,7 +1,5 @@
 """A rule is backtested and saved; its first alert is silenced and resolved."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A rule fires and notifies when a queue on a real broker fills. test_alert_lifecycle_browser.py covers resolving."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pika

@@ -1,7 +1,5 @@
 """From a queue's page on a new installation, a threshold reaches a new channel in at most five clicks."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """The applications by RabbitMQ user: how to run them, what they must complete, and which queues they own."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Installs and runs all the applications, and reads what they completed."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Finds out from the broker what it refused, and what each user can do to other applications' queues."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Permissions suggested from healthy traffic survive new hostnames and errors, and findings report what they leave."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Each client subscribes, publishes messages with every field of its protocol, and returns what it receives."""
 
-from __future__ import annotations
-
 import struct
 import uuid
 from queue import Queue

@@ -1,7 +1,5 @@
 """A RabbitMQ 4.3 node with the protocols' plugins, and the client libraries."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 

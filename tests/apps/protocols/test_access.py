@@ -1,7 +1,5 @@
 """Nobody who really receives or publishes is missing from an answer, whatever the protocol and the auth backend."""
 
-from __future__ import annotations
-
 import csv
 import importlib
 import io

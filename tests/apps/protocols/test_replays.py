@@ -1,7 +1,5 @@
 """Each difference between a client's first delivery and the replayed one must be in the preview."""
 
-from __future__ import annotations
-
 import json
 import re
 import uuid

@@ -1,7 +1,5 @@
 """Each client consumes from its own queue and publishes its user's name, until it is stopped or refused."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import dataclass, field

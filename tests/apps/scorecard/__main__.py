@@ -1,7 +1,5 @@
 """Runs workloads on a new RabbitMQ with a new Warren, and prints the scorecard. Exits with 1 on any miss."""
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import os

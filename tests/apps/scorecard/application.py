@@ -1,7 +1,5 @@
 """The publishers and consumers from which workloads are built. Each is a thread with its own pika connection."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import os

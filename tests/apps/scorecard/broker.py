@@ -1,7 +1,5 @@
 """Starts the broker of a setup, with a user for each workload."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager

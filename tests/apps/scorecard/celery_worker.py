@@ -1,7 +1,5 @@
 """A Celery worker with events, and a caller that sends tasks, ETA tasks and pings."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import select

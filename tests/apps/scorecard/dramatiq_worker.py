@@ -1,7 +1,5 @@
 """A Dramatiq worker and its caller. The actor fails from `APP_FAULT_AT`, and retries once instead of for days."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import select

@@ -1,7 +1,5 @@
 """Runs workloads on a new broker that a new Warren monitors, and records the broker's responses."""
 
-from __future__ import annotations
-
 import gzip
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Sets up teams and channels through Warren's API, and keeps what the teams receive and see."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Compares what pages say about lost messages and stuck consumers with Problems, using the pages' own queries."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Plays a recording through Warren's periodic tasks on a simulated clock. It requires an empty database."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import logging

@@ -1,7 +1,5 @@
 """Responds to Warren's HTTP requests from a recording, whichever columns and metric families they select."""
 
-from __future__ import annotations
-
 import errno
 from collections import defaultdict
 from typing import Any

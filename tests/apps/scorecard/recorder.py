@@ -1,7 +1,5 @@
 """Fetches the broker's responses for a recording. It requests more than Warren does, so that Warren can change."""
 
-from __future__ import annotations
-
 from collections import ChainMap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

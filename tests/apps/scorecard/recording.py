@@ -1,7 +1,5 @@
 """Stores a broker's responses compactly: field by field over time, with numbers as differences."""
 
-from __future__ import annotations
-
 import bisect
 import functools
 import itertools

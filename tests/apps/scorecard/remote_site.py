@@ -1,7 +1,5 @@
 """The far end of a shovel or federation link: another vhost, behind a network path that can be cut."""
 
-from __future__ import annotations
-
 import copy
 import threading
 

@@ -1,7 +1,5 @@
 """Formats a scorecard as Markdown."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

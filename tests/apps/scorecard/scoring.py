@@ -1,7 +1,5 @@
 """Scores what the webhook receiver got, and what Problems showed."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Sequence

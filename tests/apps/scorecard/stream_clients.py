@@ -1,7 +1,5 @@
 """Consumers that use the stream protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The values and durations are those of the RabbitMQ rules in https://github.com/samber/awesome-prometheus-alerts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple

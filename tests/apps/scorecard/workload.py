@@ -1,7 +1,5 @@
 """Describes a workload, and what Warren must report about it."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Mapping

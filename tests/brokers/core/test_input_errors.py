@@ -1,7 +1,5 @@
 """Errors about files and request bodies use Warren's words, never a parser's."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any, Literal, get_args
 

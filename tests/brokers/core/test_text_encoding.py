@@ -1,7 +1,5 @@
 """The reader for uploaded files: encodings, and the line, column and cause of each error."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

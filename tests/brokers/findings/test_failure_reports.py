@@ -1,7 +1,5 @@
 """A failure is reported once, on the queue where the work fails, with the same state everywhere."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Failing work is detected within two minutes and without flapping, and healthy work never is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

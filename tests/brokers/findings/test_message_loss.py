@@ -1,7 +1,5 @@
 """Tests for the rate at which a full queue loses messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Simulates a work queue message by message, and reports it with RabbitMQ's out-of-phase statistics."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, deque
 from collections.abc import Callable, Iterator

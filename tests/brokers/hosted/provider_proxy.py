@@ -1,7 +1,5 @@
 """Loopback stand-ins for a hosting provider's HTTPS endpoints, in front of real nodes."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

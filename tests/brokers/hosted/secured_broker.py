@@ -1,7 +1,5 @@
 """A real broker that accepts tokens from npm's oidc-provider, and client certificates from a private CA."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The connection test on a shared plan, at a hosting provider and behind a load balancer."""
 
-from __future__ import annotations
-
 import re
 import socket
 from dataclasses import replace

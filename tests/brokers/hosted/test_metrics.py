@@ -1,7 +1,5 @@
 """Warren finds the Prometheus endpoints that Amazon MQ and CloudAMQP document."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Token requests, the token cache, and the settings for OAuth 2 and certificate sign-in."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Mapping

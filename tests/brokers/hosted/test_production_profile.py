@@ -1,7 +1,5 @@
 """The production profile is in force on its broker, and Warren's policies fit in with it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """OAuth 2 and certificate sign-in against a real broker and provider. One test, because a broker starts slowly."""
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Fixtures for in-process workers and a job kind whose behavior each test defines."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

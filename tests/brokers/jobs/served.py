@@ -1,7 +1,5 @@
 """Warren's Celery application with an extra job kind for tests."""
 
-from __future__ import annotations
-
 import os
 import time
 

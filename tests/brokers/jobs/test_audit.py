@@ -1,7 +1,5 @@
 """Tests that an action continued by a job has one audit log entry from start to outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Tests for leases: exclusivity, expiry and clock changes."""
 
-from __future__ import annotations
-
 import pytest
 from django.db.models import Q, QuerySet
 

@@ -1,7 +1,5 @@
 """Tests for running, pausing, resuming, canceling and taking over jobs."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests that a job survives SIGKILL and SIGTERM of real Celery worker processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Hypothesis strategies for AMQP field tables and properties, with duplicate names and nesting."""
 
-from __future__ import annotations
-
 import math
 import struct
 

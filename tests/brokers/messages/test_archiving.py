@@ -1,7 +1,5 @@
 """Tests for archiving: messages are stored before they are acknowledged, and recognized after a crash."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for displaying message bodies: JSON, text, binary, compressed data and decompression bombs."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import tracemalloc

@@ -3,8 +3,6 @@
 Each message must be at its target, in its queue, or reported as missing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pika

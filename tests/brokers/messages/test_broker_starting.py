@@ -1,7 +1,5 @@
 """A replay waits for a broker that has just started."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for reading a message's dead-letter history and origin from valid and malformed headers."""
 
-from __future__ import annotations
-
 from hypothesis import given
 
 from brokers.rabbitmq.amqp.fields import Field, Table

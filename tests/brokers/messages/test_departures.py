@@ -1,7 +1,5 @@
 """Tests for classifying messages that a queue redelivers after an interrupted replay."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.clock import now_ms

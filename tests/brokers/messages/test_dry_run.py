@@ -1,7 +1,5 @@
 """Tests for the dry run's warning that a replayed message would be lost if rejected again."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.messages.replay.preview.target_warnings import describe_rejection_risk

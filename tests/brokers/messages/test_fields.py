@@ -1,7 +1,5 @@
 """Tests that decoding and encoding AMQP field tables preserves every byte."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for grouping failed messages by the headers of each client library."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

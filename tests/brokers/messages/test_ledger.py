@@ -1,7 +1,5 @@
 """A replay's write-ahead log. Every test also checks that another replay's log stays unchanged."""
 
-from __future__ import annotations
-
 import pytest
 from django.db.models import Q
 

@@ -1,7 +1,5 @@
 """Causes and failure times of messages that client libraries move to an error queue themselves."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

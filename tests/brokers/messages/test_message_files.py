@@ -1,7 +1,5 @@
 """Tests for reading files of messages: layouts, encodings, errors and limits."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

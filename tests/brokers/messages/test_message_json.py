@@ -1,7 +1,5 @@
 """Tests for converting messages to and from JSON, including handwritten JSON."""
 
-from __future__ import annotations
-
 import json
 import struct
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that messages pass through real brokers byte for byte and that their origin can be read."""
 
-from __future__ import annotations
-
 import itertools
 import time
 

@@ -1,7 +1,5 @@
 """Tests for the messages API on real brokers. Every response is checked against the OpenAPI document."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for `manage.py messages` on real brokers."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Callable, Iterator

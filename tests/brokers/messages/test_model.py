@@ -1,7 +1,5 @@
 """Model-based tests that no sequence of peeks, archiving, replays, expiry and crashes loses a message."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

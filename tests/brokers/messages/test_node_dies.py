@@ -1,7 +1,5 @@
 """Peeks and replays on three nodes, while the node that Warren uses is killed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for the peek plan and its description, for each version, queue type and delivery limit."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

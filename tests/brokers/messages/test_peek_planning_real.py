@@ -1,7 +1,5 @@
 """Tests that real brokers behave as the peek plan predicts and lose no messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

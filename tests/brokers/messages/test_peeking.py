@@ -1,7 +1,5 @@
 """Tests that peeking at a real queue has only the effects that its plan predicts, and loses nothing."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

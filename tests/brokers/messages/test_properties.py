@@ -1,7 +1,5 @@
 """Tests for decoding, encoding and editing message properties without changing other bytes."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Tests that publishing preserves every byte and reports an outcome for each message."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

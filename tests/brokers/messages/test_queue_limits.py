@@ -1,7 +1,5 @@
 """Tests that putting messages back never pushes other messages out of a full queue."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

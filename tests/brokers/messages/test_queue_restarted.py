@@ -1,7 +1,5 @@
 """A queue whose node starts again while Warren is connected to another node of the cluster."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for replaying archived messages: test batches, failure limits and broker outages."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.jobs import services as jobs

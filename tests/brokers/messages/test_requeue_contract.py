@@ -1,7 +1,5 @@
 """Measures what a requeue costs on each RabbitMQ version, and checks the peek plan against the result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

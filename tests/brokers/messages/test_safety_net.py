@@ -1,7 +1,5 @@
 """Tests that guard policies and safety queues are removed afterward and never block reading."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

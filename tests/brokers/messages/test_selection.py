@@ -1,7 +1,5 @@
 """Tests for the filters that select messages for a replay."""
 
-from __future__ import annotations
-
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.replay.preparing.selection_filter import ReplayFilter

@@ -1,7 +1,5 @@
 """Topic permissions, which RabbitMQ checks in addition to the read and write permissions."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.messages.publishing.publisher import PublishStatus, publish_messages

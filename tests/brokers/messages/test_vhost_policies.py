@@ -1,7 +1,5 @@
 """Tests for finding a queue's effective policy while the management API still reports an old one."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

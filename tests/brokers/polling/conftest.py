@@ -1,7 +1,5 @@
 """Fixtures that register brokers and run polls as the dispatcher would."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for detecting, caching and rechecking a real broker's capabilities."""
 
-from __future__ import annotations
-
 import socket
 import time
 

@@ -1,7 +1,5 @@
 """Tests for when cached capabilities are rechecked."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for deriving prefetch limits and publisher confirms from consumers and channels."""
 
-from __future__ import annotations
-
 import math
 import time
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests for poll claims: exclusivity, scheduling and expiry."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

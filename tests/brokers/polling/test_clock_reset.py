@@ -1,7 +1,5 @@
 """Tests for polling when the clock is behind the newest snapshot."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.clock import now_ms

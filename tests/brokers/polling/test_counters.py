@@ -1,7 +1,5 @@
 """Tests that summed counters never fall or jump when their parts change."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests for the separate poll that reads a broker's definitions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

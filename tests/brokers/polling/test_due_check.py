@@ -1,7 +1,5 @@
 """Tests for the cheap check that runs before polls are claimed."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st

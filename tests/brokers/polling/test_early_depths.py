@@ -1,7 +1,5 @@
 """Tests that pages get a poll's depths before its slower metrics, on a real broker behind a delaying proxy."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Tests for detecting node and alarm events between polls."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

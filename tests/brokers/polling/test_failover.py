@@ -1,7 +1,5 @@
 """Tests for failing over to another node while the configured one is down."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.metrics.series.metrics import Kind

@@ -1,7 +1,5 @@
 """Tests for polling a broker or proxy that starts to misbehave."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Tests that misbehaving brokers don't delay the polls of other brokers."""
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that a known load is counted exactly, despite short-lived channels or a killed broker."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests for mapping Prometheus labels to object names and slots."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Recognizing how a queue is worked from its definition and its consumers."""
 
-from __future__ import annotations
-
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.libraries import LibraryRecognizer
 from brokers.rabbitmq.libraries.work_patterns import CELERY, SYMFONY, WorkPattern

@@ -1,7 +1,5 @@
 """Tests for totals and queue states when a cluster node stops and restarts."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core import by_broker

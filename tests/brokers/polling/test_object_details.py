@@ -1,7 +1,5 @@
 """Tests for the queue details derived from definitions: dead-letter sources, retry queues and state."""
 
-from __future__ import annotations
-
 import msgspec
 
 from brokers.metrics.series.metrics import Kind

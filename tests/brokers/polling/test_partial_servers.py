@@ -1,7 +1,5 @@
 """Tests for servers that implement only part of the management API."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

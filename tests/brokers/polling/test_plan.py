@@ -1,7 +1,5 @@
 """Tests for planning polls from a broker's capabilities and size."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests that poll intervals depend only on a broker's size and settings."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for a broker that isn't polled for a while."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.clock import now_ms

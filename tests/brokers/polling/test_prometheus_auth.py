@@ -1,7 +1,5 @@
 """Tests for Prometheus endpoints with basic auth, a private CA and per-node URLs."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for Prometheus endpoints that are missing, load-balanced or another broker's."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Temporary queues that come and go don't change how often a broker is polled."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.metrics.series.metrics import Kind

@@ -1,7 +1,5 @@
 """Tests for a different broker responding, at an edited URL or at the same one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Prometheus metrics are used only if they come from the management API's cluster, whatever the names are."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

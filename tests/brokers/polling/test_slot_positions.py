@@ -1,7 +1,5 @@
 """Tests that caching slot positions between polls changes no values."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Tests that a slow broker gets no more expensive requests, and that one slow request spares the rest."""
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for building a snapshot from node responses."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

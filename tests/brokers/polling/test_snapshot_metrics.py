@@ -1,7 +1,5 @@
 """Tests for prefetch, confirm, dead-letter and vhost metrics in snapshots."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import replace

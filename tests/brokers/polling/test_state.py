@@ -1,7 +1,5 @@
 """Tests for deriving a broker's state from its recent polls."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from hypothesis import given

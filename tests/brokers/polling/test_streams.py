@@ -1,7 +1,5 @@
 """Tests for the offset lag and time lag of stream protocol consumers."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """Tests that totals match the broker's own once traffic stops."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

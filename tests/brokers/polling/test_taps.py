@@ -1,7 +1,5 @@
 """Polls leave out a live tap's queue, its dropped copies, and its consumer on a stream."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for poll tiers and their intervals on slow and large brokers."""
 
-from __future__ import annotations
-
 import math
 import socket
 

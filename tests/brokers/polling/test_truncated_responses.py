@@ -1,7 +1,5 @@
 """Tests for backing off when responses are truncated."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that missing or impossible queue metrics are unknown, not zero."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

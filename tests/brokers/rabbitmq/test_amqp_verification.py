@@ -1,7 +1,5 @@
 """Every AMQP connection must prove that it reaches the broker of the management API."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import socket

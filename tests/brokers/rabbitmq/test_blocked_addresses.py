@@ -1,7 +1,5 @@
 """Tests for recognizing blocked cloud metadata addresses. No connections are opened."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.rabbitmq.http.deadline_sockets import is_cloud_metadata_address

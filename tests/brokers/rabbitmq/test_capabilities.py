@@ -1,7 +1,5 @@
 """Tests for deriving a broker's capabilities and Prometheus URLs from its overview."""
 
-from __future__ import annotations
-
 import hypothesis
 import hypothesis.strategies as st
 

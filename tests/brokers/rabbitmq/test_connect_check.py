@@ -1,7 +1,5 @@
 """Tests for each step of *Test connection*, on real brokers and on misbehaving servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

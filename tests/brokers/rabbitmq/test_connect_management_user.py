@@ -1,7 +1,5 @@
 """Tests for the AMQP and management user steps of *Test connection*."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Tests for finding dead-letter queues by following routes, not by name alone."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

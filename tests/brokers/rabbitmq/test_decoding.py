@@ -1,7 +1,5 @@
 """Tests that a malformed field in a broker's JSON is dropped without losing the rest of the response."""
 
-from __future__ import annotations
-
 import json
 
 import hypothesis

@@ -1,7 +1,5 @@
 """Tests for parsing management URLs as users type and paste them."""
 
-from __future__ import annotations
-
 import hypothesis
 import hypothesis.strategies as st
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the fast Prometheus text parser matches prometheus_client's parser."""
 
-from __future__ import annotations
-
 import math
 import string
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for finding each metric's run of lines by skipping ahead, without missing other metrics."""
 
-from __future__ import annotations
-
 import random
 
 from brokers.rabbitmq.prometheus import exposition

@@ -1,7 +1,5 @@
 """Tests that every HTTP failure raises a typed error with a message and a remedy, on real sockets."""
 
-from __future__ import annotations
-
 import base64
 import pickle
 import socket

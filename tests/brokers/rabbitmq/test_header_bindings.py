@@ -1,7 +1,5 @@
 """Tests that headers exchange matching agrees with a real broker for every field type."""
 
-from __future__ import annotations
-
 import random
 
 from brokers.rabbitmq.amqp import frames as f

@@ -1,7 +1,5 @@
 """Tests for impossible broker data: negative metrics and objects that are listed twice."""
 
-from __future__ import annotations
-
 import json
 
 from brokers.rabbitmq.management.decoding import decode_list, decode_object

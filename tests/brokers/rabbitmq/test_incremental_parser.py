@@ -1,7 +1,5 @@
 """Tests that incremental parsing of Prometheus responses matches a full parse."""
 
-from __future__ import annotations
-
 import random
 
 import hypothesis

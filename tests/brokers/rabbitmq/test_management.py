@@ -1,7 +1,5 @@
 """Tests for the management API client against real brokers of each version."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Only a node's own host is used, because the password is sent there.
 """
 
-from __future__ import annotations
-
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.identity import Identity, can_be_same_cluster
 from brokers.rabbitmq.management.structs import Listener, Overview, WebContext

@@ -1,7 +1,5 @@
 """A user created with the printed commands of a level can use each feature that is listed for it."""
 
-from __future__ import annotations
-
 import secrets
 import shlex
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests for a queue's effective settings, their sources, and the values that they override."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

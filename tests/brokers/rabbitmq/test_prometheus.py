@@ -1,7 +1,5 @@
 """Tests for reading a node's Prometheus endpoint, on real brokers and misbehaving servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.rabbitmq.endpoint import Endpoint

@@ -1,7 +1,5 @@
 """Tests for message routing, by example, against a reference matcher, and against real brokers."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests for TLS failures and their remedies, using real handshakes with generated certificates."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for diagnosing a wrong port, or a proxy that rewrites URLs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from urllib.parse import urlsplit
 

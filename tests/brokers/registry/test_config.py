@@ -1,7 +1,5 @@
 """Brokers from WARREN_BROKER_CONFIG."""
 
-from __future__ import annotations
-
 import io
 import json
 from dataclasses import replace

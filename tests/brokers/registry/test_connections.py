@@ -1,7 +1,5 @@
 """Tests for choosing a broker's AMQP address and credentials."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for validating edits to a broker."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

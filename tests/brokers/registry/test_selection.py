@@ -1,7 +1,5 @@
 """The selection of queues by patterns, exclusions and kind."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 import msgspec

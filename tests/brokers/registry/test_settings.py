@@ -1,7 +1,5 @@
 """Tests for storing and exposing a broker's settings."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for slot assignment and the incrementally refreshed object directory."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import settings as hypothesis_settings

@@ -1,7 +1,5 @@
 """Which queues are temporary, and which family they belong to."""
 
-from __future__ import annotations
-
 import re
 
 from hypothesis import given

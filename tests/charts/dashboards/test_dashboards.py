@@ -1,7 +1,5 @@
 """Who can see and change a dashboard, concurrent edits, and dashboard files."""
 
-from __future__ import annotations
-
 import datetime as dt
 import html
 import re

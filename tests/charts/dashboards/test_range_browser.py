@@ -1,7 +1,5 @@
 """A dashboard's lists follow the time range without a page load."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import expect
 

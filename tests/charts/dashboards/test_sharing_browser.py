@@ -1,7 +1,5 @@
 """An administrator builds and shares a dashboard, while a member who is limited to one vhost watches it."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote, urlencode
 

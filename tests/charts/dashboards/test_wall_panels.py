@@ -1,7 +1,5 @@
 """Number tiles, sums, thresholds, problem lists, and dashboards in the selected vhost."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 

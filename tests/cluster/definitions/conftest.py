@@ -1,7 +1,5 @@
 """Fixtures and helpers for the definitions tests."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

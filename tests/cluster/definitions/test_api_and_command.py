@@ -1,7 +1,5 @@
 """The definitions API and `warren definitions`."""
 
-from __future__ import annotations
-
 import io
 import json
 import stat

@@ -1,7 +1,5 @@
 """Nightly backups of definitions: when they are taken, how many are kept, and key rotation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

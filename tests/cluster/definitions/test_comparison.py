@@ -1,7 +1,5 @@
 """Tests for the semantic comparison of definitions and the list of skipped records."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The definitions page: sources, errors, permissions, confirmation and large imports."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Tests that Warren's import and export match RabbitMQ's own, on every supported version."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

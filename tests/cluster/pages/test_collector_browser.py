@@ -1,7 +1,5 @@
 """Settings › Brokers at phone width shows the polling cost and keeps endpoint names readable."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

@@ -1,7 +1,5 @@
 """Messages held by a delayed-message exchange. The test brokers lack the plugin, so its answers are recorded."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import msgspec

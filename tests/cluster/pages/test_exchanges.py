@@ -1,7 +1,5 @@
 """The exchanges table on the broker page: publish, confirm, return and drop rates."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Node states and cluster health on the broker page."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

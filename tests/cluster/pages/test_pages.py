@@ -1,7 +1,5 @@
 """The fleet, broker and collector pages: permissions, escaping and query counts."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

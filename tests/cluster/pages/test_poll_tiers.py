@@ -1,7 +1,5 @@
 """The collector page shows each polling tier's interval and last response time."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """The publishing section of the broker page: confirms, unroutable messages, dead letters and channels."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 

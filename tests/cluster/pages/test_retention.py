@@ -1,7 +1,5 @@
 """The retention page previews storage use and deletes history only after confirmation."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import asdict
 from urllib.parse import urlencode

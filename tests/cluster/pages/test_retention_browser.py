@@ -1,7 +1,5 @@
 """Browser test for the retention page's live preview."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

@@ -1,7 +1,5 @@
 """Broker credentials never appear in responses, logs or files."""
 
-from __future__ import annotations
-
 import base64
 import re
 import time

@@ -1,7 +1,5 @@
 """Browser tests for the broker form's connection test, with and without JavaScript."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

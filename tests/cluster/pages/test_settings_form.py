@@ -1,7 +1,5 @@
 """The broker form: field errors, and stored secrets that are never sent to a new host."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Pages to add, edit, test, pause and remove brokers: permissions, auditing and secret handling."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

@@ -1,7 +1,5 @@
 """Tests for load test clients, run in threads against a real broker."""
 
-from __future__ import annotations
-
 import multiprocessing
 import threading
 import time

@@ -1,7 +1,5 @@
 """Objects and clients that work on RabbitMQ 3.13, some of which 4.3 rejects or ignores."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pika

@@ -1,7 +1,5 @@
 """The upgrade path, and the checks that need a cluster or a client that the tests can't start."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.cluster.readiness.checks import find_affected_objects

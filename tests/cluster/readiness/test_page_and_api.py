@@ -1,7 +1,5 @@
 """The report's page, API and CSV: permissions, gaps and errors."""
 
-from __future__ import annotations
-
 import csv
 import io
 

@@ -1,7 +1,5 @@
 """What the check predicts for a real RabbitMQ 3.13 is what a real 4.3 does."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The changes to quorum queues that the check predicts for a real RabbitMQ 4.2 happen on a real 4.3."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

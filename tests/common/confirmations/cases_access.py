@@ -1,7 +1,5 @@
 """Race cases for access plans that delete a vhost or a user."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """Imports that delete a queue or shorten it with a policy, from the page, the API and the command."""
 
-from __future__ import annotations
-
 import json
 import re
 import tempfile

@@ -1,7 +1,5 @@
 """Race cases for purges, replays, failure groups, archived messages and removing a broker."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """Race cases of the operations table: forms, the policy page, bulk actions, undo and the REST API."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import partial

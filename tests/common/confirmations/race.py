@@ -1,7 +1,5 @@
 """Shared classes for the cases of the confirmation race test."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The limits on what a confirmed action may destroy."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which tokens and expected counts confirm a destructive action."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the message counts in previews and the scope of confirmation tokens, on a real broker."""
 
-from __future__ import annotations
-
 import time
 from datetime import timedelta
 

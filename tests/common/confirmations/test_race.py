@@ -1,7 +1,5 @@
 """Tests that no destructive action deletes messages that arrive between the preview and the confirmation."""
 
-from __future__ import annotations
-
 import importlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Settings from files, Kubernetes Service variables, and validation of the Redis settings."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from pathlib import Path

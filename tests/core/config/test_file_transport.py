@@ -1,7 +1,5 @@
 """The file-based Celery transport: atomic writes, FIFO order, and tolerance of corrupt messages."""
 
-from __future__ import annotations
-
 import secrets
 import shutil
 from collections.abc import Iterator

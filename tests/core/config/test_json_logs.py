@@ -1,7 +1,5 @@
 """JSON logs from a process and from the supervisor."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """A repeated exception is logged once a minute, and other records are not filtered."""
 
-from __future__ import annotations
-
 import logging
 
 from dashboard.core.config.log_filter import RepeatedErrorFilter

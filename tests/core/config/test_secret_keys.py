@@ -1,7 +1,5 @@
 """The key file that is created on first start."""
 
-from __future__ import annotations
-
 import resource
 from pathlib import Path
 

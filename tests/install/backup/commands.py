@@ -1,7 +1,5 @@
 """Runs Warren's commands and API on the current database, the way an operator does."""
 
-from __future__ import annotations
-
 import io
 from itertools import count
 from typing import Any

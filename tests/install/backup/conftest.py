@@ -1,7 +1,5 @@
 """Fixtures that provide private databases for backup tests."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager

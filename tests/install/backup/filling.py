@@ -1,7 +1,5 @@
 """Fills every Warren table with rows that contain awkward text and bytes."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Writes and reads the encrypted archive."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import read_segment, write_segments

@@ -3,8 +3,6 @@
 Each step either refuses and changes nothing, or leaves every secret readable and every revoked token dead.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import tempfile

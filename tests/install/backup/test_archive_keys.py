@@ -1,7 +1,5 @@
 """No change of keys deletes a stored message without a confirmation that counts it."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Event

@@ -1,7 +1,5 @@
 """Replacing a database loses no archived message, and offers none as unsent that may have been sent."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 from typing import Any

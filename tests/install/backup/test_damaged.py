@@ -1,7 +1,5 @@
 """Tests that a damaged backup is either rejected or still has all its data."""
 
-from __future__ import annotations
-
 import random
 import re
 import sqlite3

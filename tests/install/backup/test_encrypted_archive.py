@@ -1,7 +1,5 @@
 """Backups, restores and moves of the encrypted archive."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

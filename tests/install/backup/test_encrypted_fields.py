@@ -1,7 +1,5 @@
 """Fails if something depends on the keys without being in the registry of encrypted fields."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

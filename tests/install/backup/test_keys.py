@@ -1,7 +1,5 @@
 """The key check, key rotation, and backups that need another key."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that an interrupted backup or restore leaves no partial backup and no changed database."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

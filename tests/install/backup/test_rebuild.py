@@ -1,7 +1,5 @@
 """Restores over a database that is damaged or from a newer version."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a refused backup or restore explains why and changes nothing."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A restore keeps revocations and audit entries."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that every table survives backup and restore between SQLite and PostgreSQL."""
 
-from __future__ import annotations
-
 import io
 import sqlite3
 from contextlib import closing

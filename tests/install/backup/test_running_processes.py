@@ -1,7 +1,5 @@
 """The key check with Warren's real processes."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from dataclasses import replace

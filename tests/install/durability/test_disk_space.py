@@ -1,7 +1,5 @@
 """Tests for detecting low disk space from the file system, free database pages and database errors."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests on a small file system that really fills up: no corruption, a visible reason and automatic recovery."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import subprocess

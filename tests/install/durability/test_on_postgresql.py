@@ -1,7 +1,5 @@
 """Runs the storage tests and an end-to-end check on PostgreSQL."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Helm, kubectl and a real kube-apiserver from conda-forge. There are no controllers or kubelets, so no pod runs."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The Helm chart, rendered by Helm and installed into a real kube-apiserver."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from datetime import UTC, datetime

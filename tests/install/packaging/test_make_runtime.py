@@ -1,7 +1,5 @@
 """`make run` and `make demo` install only what they need."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The wheel is complete and runs outside the checkout."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

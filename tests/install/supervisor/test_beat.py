@@ -1,7 +1,5 @@
 """Beat sends its dispatch tasks only if a broker may be due or a job may be waiting."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A killed broker is reported as late, then as unreachable, and recovers after a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

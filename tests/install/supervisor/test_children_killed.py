@@ -1,7 +1,5 @@
 """Killed Warren processes are restarted, leaving at most a short gap in the snapshots."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Database connections of the web process."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import Iterator

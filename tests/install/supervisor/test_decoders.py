@@ -1,7 +1,5 @@
 """Decoders are prepared before threads start, because msgspec crashes if two threads first use a class at once."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -3,8 +3,6 @@
 RLIMIT_FSIZE simulates the full disk, because it can be set and lifted on running processes.
 """
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Smoke tests for the shared fixtures."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 from playwright.sync_api import Page

@@ -1,7 +1,5 @@
 """A real `warren up` restarts each kind of hung process, but not one that is waiting for PostgreSQL or Redis."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Iterator

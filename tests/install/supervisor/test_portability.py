@@ -1,7 +1,5 @@
 """Warren and its Makefile use nothing that macOS lacks. No test runs on macOS itself."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

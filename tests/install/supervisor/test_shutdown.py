@@ -1,7 +1,5 @@
 """Shutdown by Ctrl-C or by killing the supervisor leaves no processes behind."""
 
-from __future__ import annotations
-
 import signal
 import sqlite3
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The output of `manage.py up` on successful and failed starts."""
 
-from __future__ import annotations
-
 import re
 import socket
 import sqlite3

@@ -1,7 +1,5 @@
 """The supervisor restarts its children, prefixes their output, and stops them when it exits."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The supervisor's output, with its loop run in-process. Signals are tested in test_supervisor.py."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

@@ -1,7 +1,5 @@
 """The supervisor distinguishes a hung child from a slow one. These children are small scripts with a short limit."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """`warren access` gives the same output and exit status locally and remotely."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

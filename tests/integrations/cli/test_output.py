@@ -1,7 +1,5 @@
 """Names from a broker can't send commands to a terminal."""
 
-from __future__ import annotations
-
 import json
 from argparse import Namespace
 from io import StringIO

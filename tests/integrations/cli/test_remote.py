@@ -1,7 +1,5 @@
 """The command line against a Warren that serves HTTP, with a real broker behind it."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Brokers with separate monitoring and management users."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator
 

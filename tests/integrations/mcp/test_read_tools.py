@@ -1,7 +1,5 @@
 """Responses of the read-only MCP tools, called through an in-process server."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from io import StringIO

@@ -1,7 +1,5 @@
 """A token's limits, and its user's current permissions, hold for every call."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Tests for the broker metrics exported to Prometheus: selection, limits and label escaping."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

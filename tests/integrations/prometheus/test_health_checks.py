@@ -1,7 +1,5 @@
 """Tests for the responses and permissions of /healthz, /readyz and /metrics."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

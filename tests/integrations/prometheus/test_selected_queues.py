@@ -1,7 +1,5 @@
 """Scrapes that select queues, and the Grafana dashboard and KEDA example that use the series."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

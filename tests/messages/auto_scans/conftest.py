@@ -1,7 +1,5 @@
 """A real broker with automatic scans enabled. The tests poll, schedule and run jobs in their own process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

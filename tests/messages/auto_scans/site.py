@@ -1,7 +1,5 @@
 """Drives automatic scans step by step, and checks the queues with pika."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

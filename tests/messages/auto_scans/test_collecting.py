@@ -1,7 +1,5 @@
 """Collecting on a real broker. RabbitMQ's own counts and the decrypted archive are the evidence."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import time

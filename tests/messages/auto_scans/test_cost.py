@@ -1,7 +1,5 @@
 """Measures what automatic scans cost a dedicated node. Run it with -s to see the numbers."""
 
-from __future__ import annotations
-
 import psutil
 import pytest
 

@@ -1,7 +1,5 @@
 """The dialog and the API that choose how a queue is followed, on a real broker."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

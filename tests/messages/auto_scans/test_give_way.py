@@ -1,7 +1,5 @@
 """Users' actions see every message, even if they start while an automatic scan holds them all."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

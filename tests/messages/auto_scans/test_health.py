@@ -1,7 +1,5 @@
 """Health checks don't mistake automatic scans for a failing consumer."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

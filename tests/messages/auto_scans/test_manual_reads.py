@@ -1,7 +1,5 @@
 """A manual scan's read can be canceled, and outlasts a peek's time limit."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """Collecting yields to real clients. What those clients can still get from RabbitMQ is the evidence."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

@@ -1,7 +1,5 @@
 """Tells a polling program from a user who clicks "Get messages", and finds a shovel's source."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """The retention of collected messages follows the operator's policy on a real broker."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.clock import DAY_MS, HOUR_MS

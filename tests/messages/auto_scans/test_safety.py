@@ -1,7 +1,5 @@
 """Unsafe queues are left untouched, and each remedy works."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core import clock

@@ -1,7 +1,5 @@
 """Which queues are scanned automatically, and when."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core import clock

@@ -1,7 +1,5 @@
 """The settings page, the API and the status line."""
 
-from __future__ import annotations
-
 import pytest
 from django.template import Context, Template
 

@@ -1,7 +1,5 @@
 """Two running Warrens, one of them on a copy of the other's database."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

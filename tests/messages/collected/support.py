@@ -1,7 +1,5 @@
 """Marks a queue as collected, without running the collector."""
 
-from __future__ import annotations
-
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.registry.models import Broker
 

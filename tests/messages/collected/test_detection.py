@@ -1,7 +1,5 @@
 """Two brokers get the same failures, and one starts collecting. Their problems and alerts must stay the same."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -3,8 +3,6 @@
 WARREN_TEST_DEAD_LETTERS sets the queue's length. A shorter queue gets larger messages, so that it fits no scan either.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

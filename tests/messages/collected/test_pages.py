@@ -1,7 +1,5 @@
 """Pages and scripts treat a collected queue as one list of dead letters."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from dataclasses import dataclass

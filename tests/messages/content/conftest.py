@@ -1,7 +1,5 @@
 """A dead-letter queue on a real broker, and a REST client."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from typing import Any

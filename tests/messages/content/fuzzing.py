@@ -1,7 +1,5 @@
 """Hostile and randomly damaged messages, for tests/soak/test_decoder_fuzz.py."""
 
-from __future__ import annotations
-
 import base64
 import datetime as dt
 import gzip

@@ -1,7 +1,5 @@
 """Schemas, and bodies written by the real Protobuf and Avro libraries."""
 
-from __future__ import annotations
-
 import datetime as dt
 import io
 import json

@@ -1,7 +1,5 @@
 """Decoding bodies that the real libraries wrote."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -1,7 +1,5 @@
 """What Warren masks when nobody has added a rule, and what it leaves alone."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """With the default rules, no export, command or assistant loses or shows a credential unasked."""
 
-from __future__ import annotations
-
 import json
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Revealing the message IDs and routing keys in a replay's ledger."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

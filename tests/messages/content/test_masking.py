@@ -1,7 +1,5 @@
 """Masking rules, applied to every format and to every part of a message."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """An administrator uploads a schema, masks a field, and reveals it."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pika

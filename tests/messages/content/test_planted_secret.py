@@ -3,8 +3,6 @@
 The queue is scanned and partly archived before the rule exists, so stored titles and search text are covered too.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import io

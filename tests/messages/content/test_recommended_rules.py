@@ -1,7 +1,5 @@
 """What the default rules and those for personal data mask, and what they leave readable."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import html

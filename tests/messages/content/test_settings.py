@@ -1,7 +1,5 @@
 """Managing schemas, decoding rules and masking rules."""
 
-from __future__ import annotations
-
 import base64
 import json
 

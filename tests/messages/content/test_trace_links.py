@@ -1,7 +1,5 @@
 """The link from a message's `traceparent` header to a tracing tool."""
 
-from __future__ import annotations
-
 import json
 import random
 from urllib.parse import parse_qs, quote, urlencode, urlsplit

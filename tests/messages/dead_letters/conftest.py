@@ -1,7 +1,5 @@
 """Fixtures for a broker whose snapshots contain dead-letter queues."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

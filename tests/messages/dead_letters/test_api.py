@@ -1,7 +1,5 @@
 """Tests for `GET /brokers/{id}/dead-letters`."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.registry.models import Broker

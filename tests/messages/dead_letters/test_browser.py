@@ -1,7 +1,5 @@
 """Browser test for live updates on the dead letters page, against a real broker."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 from playwright.sync_api import Page, expect

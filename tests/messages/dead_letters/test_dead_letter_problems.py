@@ -1,7 +1,5 @@
 """Tests for detecting dead-letter routing problems from definitions, checked against real brokers."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for the descriptions of dead-letter problems, sources and reasons."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem

@@ -1,7 +1,5 @@
 """Ordinary queues are not mistaken for dead-letter queues, and users can override the detection either way."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

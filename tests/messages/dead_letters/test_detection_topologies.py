@@ -1,7 +1,5 @@
 """Tests for detecting dead-letter queues in topologies with shared policies, TTLs and retry queues."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pika

@@ -1,7 +1,5 @@
 """Tests for the dead letters list: its contents, sorting and permissions."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 from typing import Any

@@ -1,7 +1,5 @@
 """Dead-letter topologies, as inputs for pure functions and as broker definitions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fixtures for a dead-letter queue on a real broker that Warren monitors."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for the archive page: searching, deleting, putting back and permissions."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pytest

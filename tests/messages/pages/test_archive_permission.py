@@ -1,7 +1,5 @@
 """Archiving on request empties a queue, so it requires the replay permission."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.messages.files.spool import Spool

@@ -1,7 +1,5 @@
 """The Archive page lists everything that Warren stores, and replays only what is waiting."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 

@@ -1,7 +1,5 @@
 """Peeking, selecting, publishing and editing messages in a browser."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pika

@@ -1,7 +1,5 @@
 """Tests for message summaries, which show the body fields that distinguish each message in a list."""
 
-from __future__ import annotations
-
 from brokers.messages.content.reading import ContentReader
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields

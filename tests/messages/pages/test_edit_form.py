@@ -1,7 +1,5 @@
 """The editor changes only what was edited, and neither shows nor overwrites masked values."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A queue whose messages are held by consumers is not called empty: on its page, in a dry run, or after a replay."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.messages.queues.unacked import count_unacked_messages

@@ -1,7 +1,5 @@
 """Tests for publishing a file from a page. Pika reads what arrived on the broker."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Publishing a file in a browser, which must keep the selected file between the preview and the confirmation."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pytest

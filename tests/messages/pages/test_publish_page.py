@@ -1,7 +1,5 @@
 """Tests for the publish page: routing, validation and permissions."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from urllib.parse import urlencode

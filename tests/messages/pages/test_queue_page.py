@@ -1,7 +1,5 @@
 """Tests for the page of a single dead-letter queue."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from urllib.parse import urlencode

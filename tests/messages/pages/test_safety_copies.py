@@ -1,7 +1,5 @@
 """Tests for finding, viewing, moving and deleting safety copies, on the pages, in the API and with the command."""
 
-from __future__ import annotations
-
 import io
 import json
 

@@ -1,7 +1,5 @@
 """Tests for scans, which group a queue's messages by failure cause and requeue them all."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.messages import groups

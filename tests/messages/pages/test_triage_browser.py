@@ -1,7 +1,5 @@
 """Triage of 20,000 dead letters of 8 kinds in a real browser, from one scan."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A default quorum dead-letter queue under a catch-all policy, whose messages exceeded their delivery limit."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`allow_policy` has the same default and meaning in every interface that peeks at a queue."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """A queue with dead letters on a real broker, and a worker in the test's own process."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

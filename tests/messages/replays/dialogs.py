@@ -1,7 +1,5 @@
 """Reads and submits a page's form as a browser would."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """Replays a queue with no options through each interface, and waits until the job has stopped."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from django.core.management import call_command

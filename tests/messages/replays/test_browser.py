@@ -1,7 +1,5 @@
 """Browser tests for a replay: preview, test batch and the remaining messages, with live page updates."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 from playwright.sync_api import Page, expect

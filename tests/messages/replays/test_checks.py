@@ -1,7 +1,5 @@
 """The "Before you replay" checks are green only if Warren knows that all is well."""
 
-from __future__ import annotations
-
 import math
 
 from dashboard.messages.queries.replays.checks import (

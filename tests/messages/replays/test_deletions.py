@@ -1,7 +1,5 @@
 """Tests for interrupted jobs that delete messages in doubt, and for the scope of the replay list."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

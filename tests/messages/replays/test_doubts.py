@@ -1,7 +1,5 @@
 """The advice on messages in doubt follows what interrupted the replay, and any selection can be resolved."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 from itertools import product

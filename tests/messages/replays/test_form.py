@@ -1,7 +1,5 @@
 """The form that starts a replay."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.http import QueryDict

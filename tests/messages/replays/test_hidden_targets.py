@@ -1,7 +1,5 @@
 """Tests for replays whose target broker is hidden from the user."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

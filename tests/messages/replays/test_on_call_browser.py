@@ -1,7 +1,5 @@
 """Browser test that the home page leads an on-call user to the queue with a problem."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

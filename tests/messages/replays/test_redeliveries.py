@@ -1,7 +1,5 @@
 """An action that requeues a quorum queue's other messages shows what that costs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from html import unescape

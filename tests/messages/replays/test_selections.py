@@ -2,8 +2,6 @@
 
 # ruff: noqa: F811 - the imported fixture is a parameter
 
-from __future__ import annotations
-
 import json
 import time
 from urllib.parse import urlencode

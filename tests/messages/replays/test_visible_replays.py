@@ -1,7 +1,5 @@
 """Tests for which details of a replay a vhost-scoped user can see."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.jobs.models import Job, JobState

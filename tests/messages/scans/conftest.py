@@ -1,7 +1,5 @@
 """Scans of a dead-letter queue on a real broker, with jobs run in the test's own process."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

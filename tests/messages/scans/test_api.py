@@ -1,7 +1,5 @@
 """The REST endpoints for scans and failure groups."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 import pytest

@@ -1,7 +1,5 @@
 """An archive's scan follows every change, at a cost that doesn't depend on the archive's size."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """A default quorum dead-letter queue behind a default quorum queue can be scanned on every version."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 

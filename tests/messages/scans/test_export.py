@@ -1,7 +1,5 @@
 """Any selection can be exported from its page."""
 
-from __future__ import annotations
-
 import json
 import sys
 

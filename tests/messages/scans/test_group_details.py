@@ -1,7 +1,5 @@
 """Stack trace folding, the histogram, key fields and search text."""
 
-from __future__ import annotations
-
 import json
 import traceback
 

@@ -1,7 +1,5 @@
 """Which messages a failure group's key selects."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.messages.archive import archiving

@@ -1,7 +1,5 @@
 """The pages of a scan: they work without the broker, and follow replays, masking rules and permissions."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 

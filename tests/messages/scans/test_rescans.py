@@ -1,7 +1,5 @@
 """A rescan reuses the stored messages, and never changes what a user has selected."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

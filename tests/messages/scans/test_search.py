@@ -1,7 +1,5 @@
 """One search across scans and the archive: what it matches, what it reports, and what it hides."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.messages.archive import archiving

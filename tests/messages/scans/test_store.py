@@ -1,7 +1,5 @@
 """Stored scans are encrypted, bounded and temporary, and survive interruptions and key rotation."""
 
-from __future__ import annotations
-
 import threading
 from io import StringIO
 

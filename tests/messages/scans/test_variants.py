@@ -1,7 +1,5 @@
 """A group shows its variants, and any field can split it. Each part can be acted on."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 

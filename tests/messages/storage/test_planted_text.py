@@ -1,7 +1,5 @@
 """Text in a message's body and headers appears in no database file and no backup."""
 
-from __future__ import annotations
-
 import secrets
 import sqlite3
 import subprocess

@@ -1,7 +1,5 @@
 """Erasure, merging and missing keys."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

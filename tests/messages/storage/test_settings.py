@@ -1,7 +1,5 @@
 """The storage settings page, its API, and expiry."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """An archive job reports its progress, and stops at the size limit without touching the other messages."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

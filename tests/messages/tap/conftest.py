@@ -1,7 +1,5 @@
 """Fixtures for taps on real brokers."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.messages.tap.support import declare_orders, set_tracing

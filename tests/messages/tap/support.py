@@ -1,7 +1,5 @@
 """Helpers that run taps, and that ask the broker and publishers what happened."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

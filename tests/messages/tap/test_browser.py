@@ -1,7 +1,5 @@
 """Tests for Watch live and `warren messages tail` against a running Warren."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import signal

@@ -1,7 +1,5 @@
 """A tap is never a message's route, even while a deploy rebinds the watched queue."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.messages.tap.support import drain, publish, watch

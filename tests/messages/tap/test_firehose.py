@@ -1,7 +1,5 @@
 """A tap shows only its own queue's or exchange's messages from the firehose, as their consumers get them."""
 
-from __future__ import annotations
-
 import json
 import time
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Live taps, even a frozen one, cause no problem, alert, timeline event or usage evidence in a running Warren."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """Tests for a tap on real brokers."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from contextlib import ExitStack

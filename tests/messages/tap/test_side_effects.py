@@ -1,7 +1,5 @@
 """Compares what applications see with and without a tap, on RabbitMQ 3.10 and the production profile."""
 
-from __future__ import annotations
-
 import json
 import random
 import signal

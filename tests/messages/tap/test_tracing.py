@@ -1,7 +1,5 @@
 """Warren leaves tracing to the operator, suggests it only without AMQP 1.0 clients, and reports the combination."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for the sampling and limits of a tap's page, without a broker."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """A vhost whose queues hold messages, and the interfaces through which a script can change it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Each change runs in the way that would do the most harm, through the API and through the gateway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum

@@ -1,7 +1,5 @@
 """A publish that would push messages out of a full queue needs consent, in every interface and on every route."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

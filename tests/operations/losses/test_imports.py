@@ -1,7 +1,5 @@
 """An import keeps passwords and dead-letter routes, and checks its arguments first, in every interface."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """A change that deletes messages or takes a dead-letter route away needs consent. One that keeps a route doesn't."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.warren.pages import Page, signed_in

@@ -1,7 +1,5 @@
 """The policy list, page and form, on a real broker."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

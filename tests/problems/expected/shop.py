@@ -1,7 +1,5 @@
 """A simulated broker with an exchange that drops messages, and a queue whose state a test sets."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from brokers.detection.detectors import unroutable

@@ -1,7 +1,5 @@
 """An operator silences a problem in each way, and ends the silences in their list."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

@@ -1,7 +1,5 @@
 """Marking problems as expected on pages, in the API and in team files."""
 
-from __future__ import annotations
-
 from io import StringIO
 
 import pytest

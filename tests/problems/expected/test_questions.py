@@ -1,7 +1,5 @@
 """What a new broker already had is a question, unless it is an outage."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.severity import Severity

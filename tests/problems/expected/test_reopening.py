@@ -1,7 +1,5 @@
 """An expected problem is quiet, but hides nothing worse."""
 
-from __future__ import annotations
-
 import datetime as dt
 
 import pytest

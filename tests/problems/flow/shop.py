@@ -1,7 +1,5 @@
 """Plays a small vhost to one detector, with the real timeline recorder."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The advice for a backlog fits the evidence, and pages call a consumer stuck only if it has a finding."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Shovels and federation links that are down. The statuses have the shape of RabbitMQ 4.3's."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Steady traffic that stops is a problem only beside an event that explains it."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.access.models import AccessChange

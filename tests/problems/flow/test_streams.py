@@ -1,7 +1,5 @@
 """Stream consumers that hang or leave, and super streams."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

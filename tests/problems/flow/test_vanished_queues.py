@@ -1,7 +1,5 @@
 """An auto-delete queue explains an exchange's drops only if it can have been bound to that exchange."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.detection.clients.drop_causes import Routing, read_vanished_queues

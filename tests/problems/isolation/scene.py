@@ -1,7 +1,5 @@
 """Two simulated brokers, Warren's real tasks and a webhook receiver. Faults are planted on the broker `shop`."""
 
-from __future__ import annotations
-
 import threading
 
 from brokers.core.clock import now_ms

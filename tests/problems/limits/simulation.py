@@ -1,7 +1,5 @@
 """Runs the limit check against a described broker. test_real_brokers.py checks the same rules against RabbitMQ."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from unittest import mock
 

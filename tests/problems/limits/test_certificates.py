@@ -1,7 +1,5 @@
 """A real broker's certificate is reported before it expires, until it is renewed."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.detection.detectors.certificates import DETECTOR

@@ -1,7 +1,5 @@
 """Pages and the API show the usage of the limits that a user may see."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Real clients reach real limits. Warren's clock skips ahead between checks."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pika

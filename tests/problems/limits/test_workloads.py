@@ -1,7 +1,5 @@
 """Limits and leaks are reported in time and as one problem, and workloads that resemble them are not."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.detection.detectors.limits.findings import build_findings

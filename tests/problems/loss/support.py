@@ -1,7 +1,5 @@
 """A broker whose polls a test writes by hand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from brokers.detection.detector import Detector, Result

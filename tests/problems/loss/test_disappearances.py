@@ -1,7 +1,5 @@
 """Messages that vanish at once are an event, unless they were consumed, hidden, or removed through Warren."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

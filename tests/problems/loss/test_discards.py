@@ -1,7 +1,5 @@
 """Destroyed messages are a problem at any share, on the queue that the evidence names."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.text.queue_links import build_queue_url

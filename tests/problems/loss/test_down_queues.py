@@ -1,7 +1,5 @@
 """RabbitMQ 3.10 neither lists nor follows a classic queue's bindings while its node is down."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

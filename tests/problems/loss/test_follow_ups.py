@@ -1,7 +1,5 @@
 """A loss that stops stays listed until someone has seen it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A purge or deletion that was confirmed in Warren is no loss. The operations are real, and the polls are scripted."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

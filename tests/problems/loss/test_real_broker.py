@@ -1,7 +1,5 @@
 """Each loss on a real broker is one finding with about the right count, and healthy queues have none."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.findings.current import get_current_findings

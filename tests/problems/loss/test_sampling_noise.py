@@ -1,7 +1,5 @@
 """Out-of-phase statistics never look like loss, even while the broker discards other queues' messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import msgspec

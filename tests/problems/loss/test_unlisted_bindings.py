@@ -1,7 +1,5 @@
 """The bindings of a large broker aren't listed, so only the traffic can show that one was deleted."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Records a broker on which some queues lose messages, beside healthy queues that look similar."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

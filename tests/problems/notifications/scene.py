@@ -1,7 +1,5 @@
 """A cluster whose queues and findings a test can script."""
 
-from __future__ import annotations
-
 from brokers.alerts.models import Channel
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding

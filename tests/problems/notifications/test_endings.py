@@ -1,7 +1,5 @@
 """Only a recovery is called "Resolved"."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """RabbitMQ's own counters distinguish a backlog that was destroyed from one that was consumed."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.core.clock import now_ms

@@ -1,7 +1,5 @@
 """What an on-call engineer gets. Requests go over HTTP to a receiver that handles keys as the services document it."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

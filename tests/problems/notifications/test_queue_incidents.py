@@ -1,7 +1,5 @@
 """A failing queue notifies once, and unrelated problems notify separately."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """What each type of receiver gets during one bad deploy."""
 
-from __future__ import annotations
-
 from email import message_from_bytes
 from urllib.parse import urlsplit
 

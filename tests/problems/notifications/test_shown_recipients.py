@@ -1,7 +1,5 @@
 """For generated teams, rules, channels and silences, pages name exactly the channels that real receivers get."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections import defaultdict

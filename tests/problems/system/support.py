@@ -1,7 +1,5 @@
 """Runs the self-check, delivery and the heartbeat on a fast clock, against real HTTP receivers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A channel that rejects messages is a system problem."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

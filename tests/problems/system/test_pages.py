@@ -1,7 +1,5 @@
 """System problems on pages, in the API, in /metrics and in doctor."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from functools import partial
 from typing import Any

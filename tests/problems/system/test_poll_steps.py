@@ -1,7 +1,5 @@
 """A bug in any step of a real poll becomes a system problem, and isn't blamed on the broker."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Settings › Brokers and doctor show the last result, and the headline shows the worst one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Backups, the data disk and API tokens: what is a problem, and what isn't."""
 
-from __future__ import annotations
-
 import secrets
 import signal
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Failing tasks become system problems, and only some of them stop the heartbeat."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

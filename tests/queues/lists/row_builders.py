@@ -1,7 +1,5 @@
 """Builders for queue list rows that need no database."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

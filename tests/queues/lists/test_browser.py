@@ -1,7 +1,5 @@
 """Browser tests for the queue list: filtering, sorting, columns, live updates, and use without JavaScript."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Row keys are unique, stable across processes, and don't reveal the number of objects."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Messages that are neither ready nor unacked because RabbitMQ 4.3 delays their redelivery."""
 
-from __future__ import annotations
-
 import datetime as dt
 
 import pytest

@@ -1,7 +1,5 @@
 """Searching by name: ranking, permissions, and opening a queue by its exact name."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

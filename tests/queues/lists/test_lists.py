@@ -1,7 +1,5 @@
 """Features that every list derives from its columns and filters: API, CSV and live rows."""
 
-from __future__ import annotations
-
 import csv
 import io
 

@@ -1,7 +1,5 @@
 """A very long vhost name does not push other columns out of a table."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

@@ -1,7 +1,5 @@
 """Metrics that are read less often than every poll show when they were read."""
 
-from __future__ import annotations
-
 import re
 import time
 from urllib.parse import urlencode

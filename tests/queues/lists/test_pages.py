@@ -1,7 +1,5 @@
 """The queue list pages: permissions, empty and stale states, and htmx fragments."""
 
-from __future__ import annotations
-
 import re
 import time
 from html import unescape

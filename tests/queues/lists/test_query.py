@@ -1,7 +1,5 @@
 """Queue list queries round-trip through URLs, and invalid input falls back to defaults."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The queue list against real brokers: metrics match once traffic stops, and special names work."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Filtering, sorting and pagination of the queue list, by example and by property."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Fixtures that poll a broker and read its definitions, shared with the collector tests."""
 
-from __future__ import annotations
-
 from tests.brokers.polling.conftest import read, tick
 
 __all__ = ["read", "tick"]

@@ -1,7 +1,5 @@
 """A new queue's page loads its data automatically, and common actions work without leaving the page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Badges show the worst condition first, and are never green while something is wrong."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from unittest import mock

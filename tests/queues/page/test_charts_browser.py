@@ -1,7 +1,5 @@
 """Browser tests for a queue's stacked charts."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

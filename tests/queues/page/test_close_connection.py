@@ -1,7 +1,5 @@
 """Closing a consumer's connection from the queue page."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pika

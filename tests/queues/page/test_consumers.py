@@ -1,7 +1,5 @@
 """Detecting stuck consumers, and hiding their hosts from users limited to vhosts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY

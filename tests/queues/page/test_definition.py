@@ -1,7 +1,5 @@
 """A queue's definition as shown on its page: nodes, effective settings and their sources."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

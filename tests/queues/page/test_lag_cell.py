@@ -1,7 +1,5 @@
 """Consumer lag values show their source and whether they are exact."""
 
-from __future__ import annotations
-
 import math
 
 from brokers.metrics.lag.time_lag import LagSource

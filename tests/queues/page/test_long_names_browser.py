@@ -1,7 +1,5 @@
 """Browser test that 250-byte names stay inside their cells and cause no horizontal scrolling."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from urllib.parse import quote, urlencode
 

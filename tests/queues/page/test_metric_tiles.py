@@ -1,7 +1,5 @@
 """The metrics strip at the top of the queue page, and its last-hour peak."""
 
-from __future__ import annotations
-
 import datetime as dt
 
 import numpy as np

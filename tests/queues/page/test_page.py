@@ -1,7 +1,5 @@
 """The queue page, its chart data and its live sections: permissions and escaping."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

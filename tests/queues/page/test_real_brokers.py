@@ -1,7 +1,5 @@
 """The queue page matches what real brokers report for classic queues, quorum queues and streams."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

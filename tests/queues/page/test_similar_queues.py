@@ -1,7 +1,5 @@
 """Suggesting similar names for a queue that does not exist."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

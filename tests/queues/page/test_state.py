@@ -1,7 +1,5 @@
 """The status label and description derived from a queue's metrics."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Finding the minute in which a queue entered its current state, from the stored history."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 import time

@@ -1,7 +1,5 @@
 """Queue-specific reasons for an unknown metric."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """One finding decides a queue's badge on its page, in lists and in the API."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

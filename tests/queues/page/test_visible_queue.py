@@ -1,7 +1,5 @@
 """When a queue's page waits for RabbitMQ instead of using the last poll."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest import mock
 

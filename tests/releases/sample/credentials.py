@@ -1,7 +1,5 @@
 """A member's password, browser session and API token."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 from unittest.mock import Mock, patch

@@ -1,7 +1,5 @@
 """The whole sample: realistic rows for the main features, and generated rows in every other table."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Any
 

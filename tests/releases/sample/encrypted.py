@@ -1,7 +1,5 @@
 """A value in each encrypted store."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from allauth.mfa.adapter import get_adapter

@@ -1,7 +1,5 @@
 """Metric history: a short one with frequent polls, and a long one that reaches every resolution."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from brokers.metrics.series import upkeep

@@ -1,7 +1,5 @@
 """Alert rules, rule files and webhooks."""
 
-from __future__ import annotations
-
 import hmac
 from typing import Any
 

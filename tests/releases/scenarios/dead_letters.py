@@ -1,7 +1,5 @@
 """Peeking at, archiving and replaying dead-lettered messages."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

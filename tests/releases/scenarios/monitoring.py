@@ -1,7 +1,5 @@
 """Reading queues, and the API's errors."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.releases.scenarios.program import Program, Steps

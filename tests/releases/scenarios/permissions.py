@@ -1,7 +1,5 @@
 """Checking and editing a RabbitMQ user's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """What a user's program has: Warren's URL, a token, the `warren` command and a vhost on the broker."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

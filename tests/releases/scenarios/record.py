@@ -1,7 +1,5 @@
 """Runs the baseline release, and records the scenarios that it lacks: `python -m tests.releases.scenarios.record`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp

@@ -1,7 +1,5 @@
 """Reduces a result to what is stable, and stores the baseline release's results."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Lists the scenarios, and runs them side by side."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Shared API test fixtures: a client that sends a token, and a broker with synthetic queues."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """API endpoints for alerts, rules, silences and channels."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """API endpoints for annotations, and the roles they require."""
 
-from __future__ import annotations
-
 import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext

@@ -1,7 +1,5 @@
 """API authentication with tokens and browser sessions."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 

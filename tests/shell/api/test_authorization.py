@@ -1,7 +1,5 @@
 """A user limited to one vhost gets no API data about anything else."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

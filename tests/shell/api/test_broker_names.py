@@ -1,7 +1,5 @@
 """A broker's name works wherever its ID does."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.registry.models import Broker

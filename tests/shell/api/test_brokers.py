@@ -1,7 +1,5 @@
 """API endpoints to list, add, edit, test, pause and remove brokers. Secrets are write-only."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

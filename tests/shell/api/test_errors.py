@@ -1,7 +1,5 @@
 """API errors are always JSON problem details, and no input causes a 500."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.parse import quote, urlencode

@@ -1,7 +1,5 @@
 """A client that openapi-python-client generates can call a running Warren."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import json

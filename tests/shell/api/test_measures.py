@@ -1,7 +1,5 @@
 """API endpoints for the list of metrics and for ranking objects by a metric."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 from urllib.parse import urlencode

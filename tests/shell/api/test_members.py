@@ -1,7 +1,5 @@
 """The API for members, grants, invitations and service accounts."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

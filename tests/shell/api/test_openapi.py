@@ -1,7 +1,5 @@
 """The OpenAPI document is valid and matches the routes."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """`GET /brokers/{id}/policies`."""
 
-from __future__ import annotations
-
 import pytest
 
 from dashboard.accounts.models import Role

@@ -1,7 +1,5 @@
 """Problems through the API."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

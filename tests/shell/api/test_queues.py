@@ -1,7 +1,5 @@
 """API endpoints for queues: filters, sorting, pagination, details, and names that need URL encoding."""
 
-from __future__ import annotations
-
 import math
 from urllib.parse import quote, urlencode
 

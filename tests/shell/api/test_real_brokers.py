@@ -1,7 +1,5 @@
 """The API of a running server against real brokers: special names, and metrics that match RabbitMQ's own."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import secrets

@@ -1,7 +1,5 @@
 """API endpoints for retention: storage use, previews, and confirmation before history is deleted."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.metrics.series.retention import Retention, get_broker_retention

@@ -1,7 +1,5 @@
 """Every streamed download stops when its reader loses access."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from pathlib import Path

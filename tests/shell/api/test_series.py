@@ -1,7 +1,5 @@
 """The series endpoint: object kinds, metrics, timestamps, limits, gaps, and totals for users limited to vhosts."""
 
-from __future__ import annotations
-
 import datetime as dt
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """Exporting series as JSON Lines and CSV: content, permissions, and errors during the stream."""
 
-from __future__ import annotations
-
 import csv
 import gc
 import io

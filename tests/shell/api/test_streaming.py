@@ -1,7 +1,5 @@
 """Streaming responses under ASGI: chunking, client disconnects, and aborted streams."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

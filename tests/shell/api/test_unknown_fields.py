@@ -1,7 +1,5 @@
 """No request silently ignores a field or parameter: a misspelled `dry_run` would otherwise run the action."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A test client for the live update protocol."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Fixtures of the live tests."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import re

@@ -1,7 +1,5 @@
 """Markup and scripts for browser tests of live pages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from playwright.sync_api import Page

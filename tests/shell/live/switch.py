@@ -1,7 +1,5 @@
 """A TCP proxy that tests can turn off to make a broker unreachable."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import suppress

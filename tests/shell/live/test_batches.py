@@ -1,7 +1,5 @@
 """Views that are computed in one batch share reads, and still equal the views that are computed alone."""
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Any
 

@@ -1,7 +1,5 @@
 """End-to-end tests that changes on a real broker appear on an open page."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 import threading

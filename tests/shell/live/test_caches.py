@@ -1,7 +1,5 @@
 """The caches behind live updates are bounded, and don't change what any viewer sees."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 import random

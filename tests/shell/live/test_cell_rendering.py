@@ -1,7 +1,5 @@
 """Tests that cells render identically on the server and from live frames, with their text escaped."""
 
-from __future__ import annotations
-
 import datetime as dt
 import time
 import zoneinfo

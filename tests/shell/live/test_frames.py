@@ -1,7 +1,5 @@
 """Tests that a browser always converges on the newest view, whatever it acknowledges or misses."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that invalid socket messages get an error message and eventually close the socket."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Browser tests for a live page's connection: subscribing, reconnecting, hiding and refusals."""
 
-from __future__ import annotations
-
 import re
 import time
 

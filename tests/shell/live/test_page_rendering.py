@@ -1,7 +1,5 @@
 """Browser tests for how a live page reorders, refetches and rerenders its content."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import expect
 

@@ -1,7 +1,5 @@
 """Tests for authentication and permissions on the live socket."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The protocol of /ws/live: states, changes, acknowledging, hiding, unsubscribing."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

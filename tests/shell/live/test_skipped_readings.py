@@ -1,7 +1,5 @@
 """Tests that pages keep showing metrics that are read only on every second poll."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator, Mapping
 from itertools import dropwhile

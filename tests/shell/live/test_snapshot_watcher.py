@@ -1,7 +1,5 @@
 """Tests for the watcher that detects database changes and wakes live sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Tests for sparkline path data."""
 
-from __future__ import annotations
-
 import math
 import re
 

@@ -1,7 +1,5 @@
 """A page says "Live" only while its own data is current, and recovers by itself."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from dashboard.core.config.data_folder import BASE_DIR

@@ -1,7 +1,5 @@
 """The manual builds without warnings, Warren serves it, and every page's Help link leads into it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A scenario's consumers. They run in the caller's thread, and record what they do with each message."""
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Lists the messages in the dead-letter queues and in the archive, without using Warren's code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

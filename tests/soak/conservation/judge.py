@@ -1,7 +1,5 @@
 """Compares the censuses before and after a replay with what the consumers did in between."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

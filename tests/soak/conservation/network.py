@@ -1,7 +1,5 @@
 """Relays Warren's AMQP connections on loopback, so that one kill can interrupt several replays at chosen points."""
 
-from __future__ import annotations
-
 import re
 import selectors
 import socket

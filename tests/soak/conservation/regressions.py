@@ -1,7 +1,5 @@
 """One scenario for each way in which Warren has lost or misdelivered messages."""
 
-from __future__ import annotations
-
 from tests.soak.conservation.scenario import SHARED_KEY, Kill, Message, Scenario, Service, Step
 
 _DLQ = "shared.dlq"

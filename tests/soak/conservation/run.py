@@ -1,7 +1,5 @@
 """Plays one scenario in its own vhost, and judges each of its replays."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

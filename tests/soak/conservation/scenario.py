@@ -1,7 +1,5 @@
 """Describes a topology, its messages and a history of replays."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

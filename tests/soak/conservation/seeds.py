@@ -1,7 +1,5 @@
 """Generates a scenario from a seed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

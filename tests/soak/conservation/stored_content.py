@@ -1,7 +1,5 @@
 """Reads and decrypts the archive and the undo copies, without using Warren's code."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

@@ -1,7 +1,5 @@
 """Runs scenarios side by side on one broker and one Warren, and kills either for several scenarios at once."""
 
-from __future__ import annotations
-
 import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Declares a scenario's exchanges and queues, and publishes its messages."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A scenario's handler, before and after its fix. It dispatches by routing key, and counts attempts in memory."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Decides whether a replay with no options was right, from what the handler and the broker saw."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Plays one scenario in its own vhost: fails its messages, replays them with no options, and finds each one."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Generates an application and its failed messages from a seed."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import dataclass

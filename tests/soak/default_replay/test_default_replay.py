@@ -1,7 +1,5 @@
 """A replay with no options loses and copies nothing, and sends every ordinary setup. See ../README.md."""
 
-from __future__ import annotations
-
 import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor

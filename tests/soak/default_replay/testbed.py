@@ -1,7 +1,5 @@
 """A broker that one Warren knows twice: through a management user with the administrator tag, and one without it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

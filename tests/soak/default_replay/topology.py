@@ -1,7 +1,5 @@
 """Declares a scenario's exchanges, queues and policy, and publishes its messages."""
 
-from __future__ import annotations
-
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 

@@ -3,8 +3,6 @@
 Reads the arguments of `run_kills` from stdin, and prints the report. Both are JSON.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

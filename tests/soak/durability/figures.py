@@ -4,8 +4,6 @@ They include changing gauges, a counter that resets, a column that only some sna
 disappear.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """Verifies that the database has every committed sample exactly once, and no others."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 It has no database connection, because its children are forked from it and open their own.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -4,8 +4,6 @@ A message is a length-prefixed pickled tuple: `(verb, …)`. A partial message f
 that the child didn't confirm may or may not be committed.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import select

@@ -3,8 +3,6 @@
 It runs in a forked child, with its own database connections.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

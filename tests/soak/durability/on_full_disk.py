@@ -4,8 +4,6 @@ FOLDER is a small file system. Committed data is verified between attempts and a
 the number of attempts that ran out of space, any errors, and the final row counts.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

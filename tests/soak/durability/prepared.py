@@ -1,7 +1,5 @@
 """Creates the tables and brokers in a child process, so that the parent opens no connection."""
 
-from __future__ import annotations
-
 import multiprocessing
 from multiprocessing.connection import Connection
 

@@ -1,7 +1,5 @@
 """Verifies the bounds, means, last values and counter sums in the rollups of simulated metrics."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Splits history maintenance into named phases that can be interrupted at any point."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from brokers.metrics.series import compact, merge, rollup, upkeep

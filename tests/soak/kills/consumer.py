@@ -1,7 +1,5 @@
 """A consumer of a replay's target queue, which survives broker restarts and counts what it receives."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor

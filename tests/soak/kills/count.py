@@ -1,7 +1,5 @@
 """Counts where a round's messages ended up, and compares that with Warren's report."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

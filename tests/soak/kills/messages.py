@@ -1,7 +1,5 @@
 """Creates real dead letters and reads queues, with a plain AMQP client."""
 
-from __future__ import annotations
-
 import json
 import random
 import time

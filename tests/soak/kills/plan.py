@@ -1,7 +1,5 @@
 """Generates a round's plan deterministically from its seed."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, replace
 

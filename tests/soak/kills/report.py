@@ -1,7 +1,5 @@
 """Formats the results of rounds, and saves debugging data for failed rounds."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Runs one round: dead-letters messages, replays them, kills a process, follows Warren's advice, and counts."""
 
-from __future__ import annotations
-
 import random
 import secrets
 import threading

@@ -1,7 +1,5 @@
 """Runs consecutive rounds on one broker and one Warren."""
 
-from __future__ import annotations
-
 import time
 import traceback
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Tests for how `tests.soak.kills` counts lost and duplicated messages."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs `manage.py up` in a separate folder, and controls Warren through its API."""
 
-from __future__ import annotations
-
 import csv
 import io
 import os

@@ -1,7 +1,5 @@
 """One vhost's applications and operator. Each step returns only once the broker has finished it."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict
 from functools import partial

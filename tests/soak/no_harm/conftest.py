@@ -1,7 +1,5 @@
 """Prints the totals of all seeds, whichever worker played them."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 

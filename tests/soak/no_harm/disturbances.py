@@ -3,8 +3,6 @@
 No limit ever cuts a queue, so only Warren can make a message's fate differ, whenever the change happens.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

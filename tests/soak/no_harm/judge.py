@@ -1,7 +1,5 @@
 """Compares what became of each message with and without Warren."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 Fates = dict[str, list[str]]

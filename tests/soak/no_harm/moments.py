@@ -1,7 +1,5 @@
 """Runs a disturbance at a random moment of one of Warren's actions."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Callable, Iterator

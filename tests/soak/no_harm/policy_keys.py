@@ -1,7 +1,5 @@
 """Finds the policy keys that a broker accepts, without using Warren's table."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

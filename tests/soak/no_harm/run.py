@@ -1,7 +1,5 @@
 """Plays a scenario in both vhosts, step by step. Warren reads only the watched one."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable

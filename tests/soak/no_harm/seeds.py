@@ -1,7 +1,5 @@
 """Generates a seed's queues and policies."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

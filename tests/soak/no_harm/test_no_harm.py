@@ -1,7 +1,5 @@
 """Peeks, scans, following and taps change no message's fate. See ../README.md."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial
 

@@ -1,7 +1,5 @@
 """Uses Warren in the test's process: its API, its taps, and its periodic tasks and jobs on a clock that skips."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

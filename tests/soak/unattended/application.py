@@ -1,7 +1,5 @@
 """Light, healthy traffic with 20,000 temporary queues a day. It reconnects after a broker restart."""
 
-from __future__ import annotations
-
 import random
 import time
 import uuid

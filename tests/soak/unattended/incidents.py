@@ -1,7 +1,5 @@
 """Plants the incidents. Each lasts until the webhook has received it, so a slow machine only lengthens the run."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

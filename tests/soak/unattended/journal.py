@@ -1,7 +1,5 @@
 """Writes a run's records to files as they occur, so that a run can be watched, and judged again later."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

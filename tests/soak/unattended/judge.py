@@ -1,7 +1,5 @@
 """Judges a run from its files: `python -m tests.soak.unattended.judge FOLDER`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from itertools import pairwise

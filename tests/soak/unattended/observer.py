@@ -1,7 +1,5 @@
 """Uses Warren as one light user does, and records its processes and its log."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

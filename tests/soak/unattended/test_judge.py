@@ -1,7 +1,5 @@
 """The judge notices the faults that the soak looks for."""
 
-from __future__ import annotations
-
 from tests.soak.unattended.judge import judge_notifications, judge_processes
 
 

@@ -1,7 +1,5 @@
 """Fails any test in which an action writes an audit entry that names only an ID or a count."""
 
-from __future__ import annotations
-
 import re
 
 from django.db.models.signals import post_save

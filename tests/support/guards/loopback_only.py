@@ -1,7 +1,5 @@
 """Blocks connections to other machines during tests, as if there were no network."""
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import socket

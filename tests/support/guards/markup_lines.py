@@ -5,8 +5,6 @@ Style sheets have one declaration per line. Markup that a component renders must
 `<bdi>` must use `escape_bidi`. `make lint` runs this module.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

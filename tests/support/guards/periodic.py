@@ -1,7 +1,5 @@
 """Plants faults in periodic tasks, and keeps the runner from hiding the faults that nobody planted."""
 
-from __future__ import annotations
-
 import logging
 import threading
 

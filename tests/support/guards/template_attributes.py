@@ -1,7 +1,5 @@
 """Fails a test if a template reads a missing attribute, which Django would silently ignore."""
 
-from __future__ import annotations
-
 import dataclasses
 import logging
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Another version of Warren runs with the libraries that it locked."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

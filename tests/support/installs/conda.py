@@ -1,7 +1,5 @@
 """Installs programs from conda-forge with micromamba."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Unpacks a package from any Debian release. It needs no root, and leaves the machine's own packages alone."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -1,7 +1,5 @@
 """The cache for programs that tests download. Each one is installed on first use and kept between test runs."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Installs the locked npm packages of a test program."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

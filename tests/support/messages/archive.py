@@ -1,7 +1,5 @@
 """Fills and reads the archive in tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

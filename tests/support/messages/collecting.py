@@ -1,7 +1,5 @@
 """Confirms and collects queues in the test's own process."""
 
-from __future__ import annotations
-
 import pytest
 
 from brokers.jobs.models import Job

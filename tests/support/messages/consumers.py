@@ -1,7 +1,5 @@
 """Runs a pika consumer with any handler, optionally as a user with a narrow write permission."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Queues with dead letters on a real broker, and replays run in the test's own process."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import threading

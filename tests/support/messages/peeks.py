@@ -1,7 +1,5 @@
 """Runs a peek plan with only the AMQP client, to test the plan against real brokers."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, field, replace
 

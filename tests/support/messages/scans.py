@@ -1,7 +1,5 @@
 """Runs scans, and builds failed messages as client libraries publish them."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Container, Iterable, Iterator

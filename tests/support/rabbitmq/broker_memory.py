@@ -1,7 +1,5 @@
 """Fills a test node's queues, sets its memory limit, and measures its memory as the kernel sees it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

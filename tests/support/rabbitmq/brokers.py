@@ -8,8 +8,6 @@
 A session's brokers are shared by its xdist workers, and are stopped however the session ends.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

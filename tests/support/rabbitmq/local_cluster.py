@@ -1,7 +1,5 @@
 """Runs a dedicated RabbitMQ cluster, with or without the Prometheus plugin."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

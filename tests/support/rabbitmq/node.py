@@ -1,7 +1,5 @@
 """Starts a RabbitMQ node on free loopback ports, under a parent process that stops it when the tests end."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A dedicated RabbitMQ node that a test can configure, kill, and restart on the same loopback ports."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ Comments name the source pages, which are under https://docs.aws.amazon.com/amaz
 To start such a node, use `run_production_broker` or the `production_broker` fixture from `own_broker`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

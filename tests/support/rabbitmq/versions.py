@@ -1,7 +1,5 @@
 """Installs the RabbitMQ versions that Warren is tested on."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Creates CA, server and client certificates for tests."""
 
-from __future__ import annotations
-
 import ipaddress
 import ssl
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs Debian's syslog-ng, rsyslog, tinyproxy and slapd on loopback. They are unpacked, as the first two conflict."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess

@@ -1,7 +1,5 @@
 """A TCP port forwarder on loopback, which imitates Docker's port mapping or a load balancer."""
 
-from __future__ import annotations
-
 import select
 import socket
 import socketserver

@@ -4,8 +4,6 @@ PostgreSQL refuses to run as root, so root runs it as an unprivileged user. The 
 started it, even if that process is killed.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import secrets

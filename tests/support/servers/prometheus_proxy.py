@@ -1,7 +1,5 @@
 """A reverse proxy for RabbitMQ's Prometheus endpoint, with optional TLS, basic auth and delays."""
 
-from __future__ import annotations
-
 import ssl
 import threading
 import time

@@ -1,7 +1,5 @@
 """Real nginx, PgBouncer, Redis and Sentinel processes on loopback ports."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

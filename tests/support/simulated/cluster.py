@@ -4,8 +4,6 @@ Responses are computed from the cluster's fields on each request, so a test can 
 cheap to simulate a lost node, a load balancer, or another broker's Prometheus on the same port.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """Generates the definitions of a broker with many users and vhosts."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

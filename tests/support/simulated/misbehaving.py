@@ -3,8 +3,6 @@
 A behavior is a function that receives the connection and the request. The connection is closed when it returns.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import socket

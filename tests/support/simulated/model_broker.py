@@ -4,8 +4,6 @@ Queues requeue unacked messages. A killed broker also loses recent acks, and mar
 RabbitMQ's classic queues do.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from contextlib import contextmanager

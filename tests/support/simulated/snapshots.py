@@ -4,8 +4,6 @@ Nine queues in ten are idle. Most of the others have a steady rate, some have bu
 queues disappear and others return. Message counts follow a Poisson distribution.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

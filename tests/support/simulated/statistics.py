@@ -1,7 +1,5 @@
 """Simulates a queue as RabbitMQ reports it, with statistics emitted every 5 s and out of phase."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds a vhost's topology without a broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue

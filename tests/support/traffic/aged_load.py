@@ -4,8 +4,6 @@ Each message body has a sequence number and a send time. Each queue has one publ
 rates. Some messages are requeued or dead-lettered, and some queues are purged.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import random

@@ -1,7 +1,5 @@
 """Sums Warren's stored counters over all snapshots, for comparison with a known load."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Sends varied traffic through short-lived channels, and counts every message on the client side."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

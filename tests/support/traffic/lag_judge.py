@@ -1,7 +1,5 @@
 """Records and replays a run's polls, and compares their consumer lag with the true message ages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Polls brokers in the test's own process, as a worker would."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Sequence

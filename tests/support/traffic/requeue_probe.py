@@ -1,7 +1,5 @@
 """Measures what requeuing does to a queue's messages. It uses pika, and none of Warren's code."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each phase of a script sets the publish rate, the consumers and the expected sta
 broker run all scripts, so that two cores can handle a hundred queues.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """A stream protocol publisher, and a consumer that stalls after its first chunk."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ thread. Closing a channel waits for close-ok, which follows everything else that
 with the same counts.
 """
 
-from __future__ import annotations
-
 import socket
 from collections import deque
 from collections.abc import Callable

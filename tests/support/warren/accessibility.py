@@ -1,7 +1,5 @@
 """Checks a page with axe, in the light and the dark theme."""
 
-from __future__ import annotations
-
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page
 

@@ -1,7 +1,5 @@
 """Runs Chromium or Firefox with Playwright, and fails the test on any console error or CSP violation."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Runs `manage.py up` as a subprocess, with its own data folder and port."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

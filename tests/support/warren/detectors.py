@@ -1,7 +1,5 @@
 """Runs detectors the way a worker does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from brokers.core import clock

@@ -1,7 +1,5 @@
 """Wraps Django test client responses, so that tests can read text, follow links and submit forms."""
 
-from __future__ import annotations
-
 import re
 from html.parser import HTMLParser
 from typing import Any

@@ -1,7 +1,5 @@
 """Lists the processes that a test started, and checks whether they have exited."""
 
-from __future__ import annotations
-
 import psutil
 
 

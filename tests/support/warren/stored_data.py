@@ -1,7 +1,5 @@
 """Reads a running dashboard's collected data directly from its SQLite file."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Parsing shovels and federation links, and listing them on a real broker."""
 
-from __future__ import annotations
-
 import pytest
 from django.test import Client
 

@@ -1,7 +1,5 @@
 """The list of shovels and federation links, on a fake broker with both plugins."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

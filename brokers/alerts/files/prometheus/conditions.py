@@ -1,7 +1,5 @@
 """Converts a PromQL alert expression to thresholds on Warren metrics."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from typing import Final

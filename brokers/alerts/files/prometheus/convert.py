@@ -1,7 +1,5 @@
 """Converts Prometheus rules to Warren rules. Each rule gets a list of differences, or a reason why it was left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Suggests a built-in rule or health check to replace a Prometheus rule that can't be converted."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 Unlike `brokers.core.units.patterns.suggest_globs`, this never approximates.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from typing import Final

@@ -1,7 +1,5 @@
 """Converts label matchers to a rule's selection."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Converts a Prometheus rule's labels, annotations and options."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Maps the metrics of RabbitMQ's Prometheus plugin, kbudde/rabbitmq_exporter and Telegraf to Warren's."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

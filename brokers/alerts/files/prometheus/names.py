@@ -1,7 +1,5 @@
 """Names converted rules, and finds the stored rules that an earlier import named differently."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

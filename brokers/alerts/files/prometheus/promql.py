@@ -1,7 +1,5 @@
 """Parses PromQL with `promql-parser`, within the limits that keep the parser from crashing."""
 
-from __future__ import annotations
-
 import json
 import math
 import operator

@@ -1,7 +1,5 @@
 """The result of converting one Prometheus rule."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

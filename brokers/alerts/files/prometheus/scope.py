@@ -1,7 +1,5 @@
 """Decides which objects a converted rule applies to, and whether it adds them up."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from brokers.alerts.files.prometheus.conditions import Threshold

@@ -1,7 +1,5 @@
 """Reduces one side of a PromQL comparison to a single Warren metric."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from dataclasses import dataclass, replace

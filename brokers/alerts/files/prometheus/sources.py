@@ -4,8 +4,6 @@ Rules are recognized by their fields at any depth, so Kubernetes resources, Helm
 of their own.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Converts a PromQL range, `for` and `keep_firing_for` to a rule's window and durations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -4,8 +4,6 @@ The client reports when it is connected, waits for the start time and then sends
 carries its publish time on the monotonic clock, which all processes on a machine share.
 """
 
-from __future__ import annotations
-
 import multiprocessing.connection
 import sys
 import time

@@ -1,7 +1,5 @@
 """The background job that runs a load test and stores the client and broker metrics."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Manages a load test's queue and client processes, and collects the clients' counters."""
 
-from __future__ import annotations
-
 import logging
 import multiprocessing
 import secrets

@@ -1,7 +1,5 @@
 """Stores load tests as jobs and reads back their settings and results."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 
 from django.db import transaction

@@ -1,7 +1,5 @@
 """Load test settings and their limits."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 QUEUE_TYPES = ("classic", "quorum")

@@ -1,7 +1,5 @@
 """Counters for load test clients and the metrics derived from them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

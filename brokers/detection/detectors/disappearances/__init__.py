@@ -1,7 +1,5 @@
 """Reports messages that disappear at once: in a purge, in a restart, or with their queue, vhost or broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Joins the queues that lost their messages together into one event, and describes it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from enum import StrEnum

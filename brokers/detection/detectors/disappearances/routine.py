@@ -1,7 +1,5 @@
 """Tells the cleanup after a test from the purge or deletion of a queue that applications depend on."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
 

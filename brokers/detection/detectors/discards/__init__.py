@@ -1,7 +1,5 @@
 """Reports messages that are destroyed at a delivery limit or length limit, by a rejection, or by their TTL."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import replace

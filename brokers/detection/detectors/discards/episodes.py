@@ -1,7 +1,5 @@
 """Joins the losses of one queue and reason into an episode, which is one problem."""
 
-from __future__ import annotations
-
 import msgspec
 import numpy as np
 

@@ -1,7 +1,5 @@
 """Destroyed messages don't recover, so a loss that stops unacknowledged stays listed as an event."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from brokers.detection.detector import Context

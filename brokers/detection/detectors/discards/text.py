@@ -1,7 +1,5 @@
 """Describes an episode of loss as a finding."""
 
-from __future__ import annotations
-
 import math
 from urllib.parse import urlencode
 

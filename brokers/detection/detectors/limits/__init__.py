@@ -1,7 +1,5 @@
 """Reports connections, channels, queues and consumers that near or reach a limit, or keep growing without one."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

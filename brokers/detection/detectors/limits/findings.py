@@ -1,7 +1,5 @@
 """Joins a client's leaks and the limits that they fill into one finding, which keeps the identity it began with."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple

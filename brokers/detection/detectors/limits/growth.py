@@ -1,7 +1,5 @@
 """Distinguishes a leak's steady growth from a pool that warms up or a client that scales out in steps."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import pairwise
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Counts what clients hold. Each list is requested at most once per check, and only if it is needed."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Sequence

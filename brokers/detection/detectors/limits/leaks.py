@@ -1,7 +1,5 @@
 """Finds counts that keep growing although what was added is idle. A leak lasts until half of it is released."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from typing import Final

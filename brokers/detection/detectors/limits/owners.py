@@ -1,7 +1,5 @@
 """Finds the client behind a count, and the queues whose teams should be notified."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

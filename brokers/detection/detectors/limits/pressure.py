@@ -1,7 +1,5 @@
 """Decides when the usage of a limit is a problem."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads signs of refused clients from the broker's totals, because RabbitMQ has no counter for refusals."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import accumulate, takewhile

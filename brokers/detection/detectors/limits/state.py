@@ -1,7 +1,5 @@
 """What the limit check remembers between runs. Pages read the usage of each limit from it."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Learns a broker's limits, and measures the usage of each."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """Describes one leak or one limit. Hosts are omitted, because they require access to the whole broker."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.urls import reverse

@@ -1,7 +1,5 @@
 """Turns the histories of shovels and federation links into one finding per shovel or upstream."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import cache

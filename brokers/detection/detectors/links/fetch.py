@@ -1,7 +1,5 @@
 """Lists a broker's shovels and federation links, without requests that are known to fail."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Judges a shovel or federation link by its recent statuses."""
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 from typing import Final

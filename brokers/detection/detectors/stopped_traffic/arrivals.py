@@ -1,7 +1,5 @@
 """Counts the messages that reach each queue, although RabbitMQ has no publish counter for AMQP 1.0 and MQTT."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.core.clock import MINUTE_MS

@@ -1,7 +1,5 @@
 """Opens a finding when a stop has a cause, and keeps it until the traffic returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import cache
 from itertools import pairwise

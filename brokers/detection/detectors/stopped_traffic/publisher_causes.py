@@ -1,7 +1,5 @@
 """Finds the event that stopped a queue's publisher: lost access, a node restart or a deploy."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase

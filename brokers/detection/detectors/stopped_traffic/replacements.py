@@ -1,7 +1,5 @@
 """Finds the queue that a stopped queue's traffic has moved to."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Recognizes a client that keeps retrying, from counters that RabbitMQ has only for whole nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the change of a binding, exchange, policy or shovel that cut a queue off."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final

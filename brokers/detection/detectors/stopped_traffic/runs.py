@@ -1,7 +1,5 @@
 """Tracks each queue's current run: a period in which messages arrive without an unusual pause. Times are seconds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 from typing import Final
 

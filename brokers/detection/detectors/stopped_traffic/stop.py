@@ -1,7 +1,5 @@
 """A queue whose steady traffic has stopped, and the evidence around it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Decides whether a queue can be collected without losing a message, or taking one from an application."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.jobs.models import LIVE, Job

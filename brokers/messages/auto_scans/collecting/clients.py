@@ -1,7 +1,5 @@
 """Lists the shovels and collecting connections that can read a queue without being subscribed to it now."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 import zlib

@@ -1,7 +1,5 @@
 """The job that collects a broker's queues in turns, until none has received a message for a while."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import closing
 from typing import Final

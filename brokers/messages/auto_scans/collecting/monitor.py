@@ -1,7 +1,5 @@
 """Checks every collected queue for TTL changes and other readers, even while it is empty or stopped."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """Stops collecting a queue that another client reads, until an administrator confirms it again."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final
 

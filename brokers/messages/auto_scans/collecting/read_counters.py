@@ -3,8 +3,6 @@
 Warren stores each message before it acknowledges it, and never uses basic.get or automatic acks on the queue.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Makes the retention of collected messages follow the TTL that the operator has set for their queue."""
 
-from __future__ import annotations
-
 from django.db.models import F, Q, QuerySet
 
 from brokers.messages.archive.expiry import extend_ttl, get_waiting_messages

@@ -1,7 +1,5 @@
 """Starts a broker's collecting job when a queue is due. This uses the stored metrics, and sends no request."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What a collecting job keeps between turns, so that a turn costs the broker few requests."""
 
-from __future__ import annotations
-
 import logging
 import math
 import sys

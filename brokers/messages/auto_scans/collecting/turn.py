@@ -1,7 +1,5 @@
 """Collects one queue for a short time. To stop, a turn stores what was already delivered, so it requeues nothing."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ The values are read here, because fastavro rejects a whole body for one bad valu
 values: a few bytes can expand to an array of millions of nulls.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Iterator, Mapping

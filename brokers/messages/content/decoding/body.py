@@ -1,7 +1,5 @@
 """Decompresses a message body and decodes it as a binary format, JSON or text."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import dataclass, replace

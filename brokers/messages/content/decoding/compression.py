@@ -1,7 +1,5 @@
 """Decompresses message bodies, with a limit on the output size."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Removes the schema ID that a schema registry's serializer writes before a body."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.messages.content.decoding.values import Cursor, DecodeError

@@ -1,7 +1,5 @@
 """Decodes Protobuf, using field names if there is a descriptor set and field numbers otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache

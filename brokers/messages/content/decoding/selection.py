@@ -1,7 +1,5 @@
 """Selects the decoder for a message from the decoding rules and the message's properties."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Decodes MessagePack and CBOR, which need no schema."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from decimal import Decimal
 from functools import partial

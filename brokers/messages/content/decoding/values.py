@@ -1,7 +1,5 @@
 """Types for decoded values, and the limits that all decoders share."""
 
-from __future__ import annotations
-
 import base64
 import datetime as dt
 import math

@@ -4,8 +4,6 @@ A tenth of all numbers pass the Luhn check. A card number must also have a netwo
 labeled as an ID by its field name or by the word before it.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

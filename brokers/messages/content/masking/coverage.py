@@ -1,7 +1,5 @@
 """Decides whether the masking rules can see everything in a body."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -3,8 +3,6 @@
 Every pattern runs in linear time.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reads data that is embedded in a field, such as the Base64 body in an error report, so that it can be masked."""
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Masks a whole message: its routing key, properties, headers and body."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from typing import Any, Final

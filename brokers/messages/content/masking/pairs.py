@@ -1,7 +1,5 @@
 """Recognizes name/value pairs, such as `{"name": "password", "value": "…"}`, in which a field's name is data."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The masking rules that Warren provides, as (kind, pattern) pairs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core.text.secret_names import SECRET_NAMES

@@ -1,7 +1,5 @@
 """Finds the value of a masked field elsewhere in its message, as an exception or a stack trace may quote it."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """Compiled masking rules."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Searches a text for many strings at once."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Final
 

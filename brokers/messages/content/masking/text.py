@@ -1,7 +1,5 @@
 """Finds sensitive values in unstructured text, by their pattern or by the field name before them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from itertools import pairwise

@@ -4,8 +4,6 @@ Masking takes two passes. The first pass masks sensitive fields and remembers th
 that matches a sensitive pattern or repeats a remembered value, such as a password quoted in an error header.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Container, Iterator

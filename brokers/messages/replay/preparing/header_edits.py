@@ -3,8 +3,6 @@
 A path names a header, or a field of a table header, such as `laravel.attempts`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

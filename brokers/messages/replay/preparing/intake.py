@@ -1,7 +1,5 @@
 """Decides what a replay does with each message that it reads, and prepares those that it takes."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 

@@ -13,8 +13,6 @@
 Everything else is kept byte for byte.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache

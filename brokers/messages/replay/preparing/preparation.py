@@ -1,7 +1,5 @@
 """Sets up the preparation of messages in the same way for a replay and for its dry run."""
 
-from __future__ import annotations
-
 import logging
 
 from brokers.messages.content.reading import load_content_reader

@@ -1,7 +1,5 @@
 """Decides which messages a replay selects."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 

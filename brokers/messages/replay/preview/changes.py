@@ -1,7 +1,5 @@
 """Compares stored messages with what a replay would publish."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, fields, replace

@@ -1,7 +1,5 @@
 """Predicts where a replay would route its messages, without publishing any."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress

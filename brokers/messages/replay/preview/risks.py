@@ -1,7 +1,5 @@
 """Finds what can go wrong in the application although RabbitMQ confirms every message, for a dry run and its job."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Samples the messages that a user selected in a scan, for a replay's preview."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Warns if a replay would give one queue the messages that failed in several subscribers."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Predicts which messages a replay would hold back, or pause at, because a target queue is down or full."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping

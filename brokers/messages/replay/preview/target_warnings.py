@@ -1,7 +1,5 @@
 """Warns if a replay's target queues would overflow, or would lose a message that fails again."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import replace

@@ -4,8 +4,6 @@ A queue is searched only if it has no consumers and its messages can be requeued
 have arrived and been consumed, so its outcome stays unknown.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 

@@ -3,8 +3,6 @@
 Such messages can't be counted, because Warren may never have seen them. `disk_write` explains why they are lost.
 """
 
-from __future__ import annotations
-
 from brokers.jobs.models import Job
 from brokers.messages.replay.recovery.departures import fetch_last_restart_ms
 from brokers.messages.replay.sources.disk_write import delays_writes

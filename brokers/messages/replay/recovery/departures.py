@@ -8,8 +8,6 @@ Warren keeps a safety copy and acknowledges it. Otherwise a user must decide, be
 with the same content.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence

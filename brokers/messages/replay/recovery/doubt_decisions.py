@@ -3,8 +3,6 @@
 The work runs as a separate job. If that job is canceled, the messages it has not reached stay unresolved.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

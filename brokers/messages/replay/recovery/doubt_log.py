@@ -3,8 +3,6 @@
 The records are stored in the replay job's progress data, one per batch of messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Final

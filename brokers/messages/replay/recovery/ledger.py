@@ -4,8 +4,6 @@ Each batch of messages is logged before it is published. The results are logged 
 then are the messages removed from their queue or the archive.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds the messages that a replay's ledger describes, wherever Warren still has a copy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property

@@ -4,8 +4,6 @@ The messages are recovered from the crashed replay's temporary dead-letter queue
 comparison ignores x-death headers, which changed when the messages entered that queue.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """What users have answered in earlier replay dialogs."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

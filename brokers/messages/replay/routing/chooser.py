@@ -1,7 +1,5 @@
 """Applies a replay's target to each message."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

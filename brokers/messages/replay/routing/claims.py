@@ -4,8 +4,6 @@ Any header can be inherited from an upstream message, left by an earlier replay 
 `origin.SourceFinder` checks the claims against the topology.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import lru_cache
 

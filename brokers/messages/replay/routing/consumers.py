@@ -4,8 +4,6 @@ Many consumers retry by publishing to the exchange and key that they received, a
 that publish, the message is lost, and Warren can't see it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping
 from functools import cache

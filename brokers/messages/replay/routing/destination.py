@@ -1,7 +1,5 @@
 """The exchange and routing key with which a replay publishes a message."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -5,8 +5,6 @@ alone. It outlives the replay, because a consumer may retry through the exchange
 RabbitMQ deletes it with the queue. The same holds for a private key, which Warren binds on an application's exchange.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache

@@ -1,7 +1,5 @@
 """Finds the one queue in which a message failed. The replay job, its dry run and the dialogs all use this answer."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import cached_property, lru_cache

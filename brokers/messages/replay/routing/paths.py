@@ -1,7 +1,5 @@
 """Follows one routing key through a vhost's exchanges and dead-letter settings."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace

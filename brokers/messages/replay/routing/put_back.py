@@ -1,7 +1,5 @@
 """Makes the replay loop return messages to the queue that they were taken from."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import lru_cache

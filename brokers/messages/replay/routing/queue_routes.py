@@ -1,7 +1,5 @@
 """Chooses a route that delivers a message to one queue, and through which that queue's consumer can retry it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from functools import cache

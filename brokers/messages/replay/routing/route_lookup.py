@@ -1,7 +1,5 @@
 """Applies a replay's routing rules outside a replay job."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -5,8 +5,6 @@ or fails, but the other target queues keep their copies. A queue with `reject-pu
 rejected copy, and a queue may have stored the message before it failed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

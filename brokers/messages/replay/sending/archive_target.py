@@ -1,7 +1,5 @@
 """Stores the messages of a job whose target is the archive, and notices when the archive is full."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

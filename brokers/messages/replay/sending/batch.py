@@ -1,7 +1,5 @@
 """Defines a replay's message batches, and the interface for reading from a queue or the archive."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Publishes batches of messages, and tracks which ones the broker confirms or returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from operator import itemgetter

@@ -3,8 +3,6 @@
 This needs no broker. Each batch is one transaction, so no message is ever in doubt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import compress
 

@@ -5,8 +5,6 @@ unconfirmed messages are therefore still in the source, and the log shows that t
 batches are unconfirmed at a time.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Limits the rate at which a replay publishes."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ stops sending to that set of queues.
 A replay with a `TargetPacer` also waits for a queue that would drop a message, and pauses instead of skipping.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ A confirm only shows that the queue had the message for a moment. The queue can 
 or be deleted with it.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Checks whether a replay's target queues are down and how much free space they have."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Replays messages from the archive or from undo copies."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import islice
 

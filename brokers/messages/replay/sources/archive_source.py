@@ -1,7 +1,5 @@
 """Reads archived messages for a replay."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

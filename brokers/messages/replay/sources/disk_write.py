@@ -4,8 +4,6 @@ Nobody waits for a confirm of a dead letter, so the queue writes it only when a 
 AMQP request keeps the queue from going idle, even a passive declare. Fetching its statistics doesn't.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

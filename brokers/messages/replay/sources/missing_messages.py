@@ -1,7 +1,5 @@
 """Describes the messages that left a queue before its replay reached them."""
 
-from __future__ import annotations
-
 from brokers.messages.replay.sources.queue_source import QueueSource
 from brokers.messages.replay.state import ReplayState
 

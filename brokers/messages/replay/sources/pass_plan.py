@@ -1,7 +1,5 @@
 """Computes how many messages one pass over a queue reads and sends."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.messages.replay.spec import Spec

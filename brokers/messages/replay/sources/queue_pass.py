@@ -1,7 +1,5 @@
 """Replays messages from a queue, and reports any that disappear before the replay reaches them."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Reads a queue's messages for a replay, and requeues the unsent ones in order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The logic that is shared by replays from a queue and replays from the archive."""
 
-from __future__ import annotations
-
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.archive.safety_copies import get_safety_copies, store_safety_copies

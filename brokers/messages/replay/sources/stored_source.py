@@ -1,7 +1,5 @@
 """The part that is shared by the sources that read from Warren's database."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
 from itertools import compress

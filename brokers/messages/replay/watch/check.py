@@ -1,7 +1,5 @@
 """Updates a watch from the broker while the replay is not sending."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Counts a replay's failures as they enter the archive, so that a collected queue needs no peek."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

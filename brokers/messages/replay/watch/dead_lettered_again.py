@@ -1,7 +1,5 @@
 """Detects replayed messages that failed again and are back in the queue they were replayed from."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,5 @@
 """Decides whether too many replayed messages are failing, while others fail too. Times are monotonic seconds."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager

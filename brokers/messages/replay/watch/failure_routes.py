@@ -1,7 +1,5 @@
 """Finds the queues that a target's failed messages pass through."""
 
-from __future__ import annotations
-
 from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter, DeadLetterSettings
 from brokers.rabbitmq.libraries import find_retry_queues
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name

@@ -1,7 +1,5 @@
 """Reads a failure queue to separate a replay's messages from unrelated failures."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass, field, replace
 

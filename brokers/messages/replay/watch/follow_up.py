@@ -1,7 +1,5 @@
 """Keeps checking a replay's messages after its job has paused or ended."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import closing, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Watches a replay's targets while it sends, and slows or pauses it to protect the consumers."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections import Counter, defaultdict, deque

@@ -1,7 +1,5 @@
 """Decides how many messages a replay may send without harming the consumers. Times are monotonic seconds."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Measures the queues that replayed messages pass through."""
 
-from __future__ import annotations
-
 import math
 
 from django.db.models import Q

@@ -1,7 +1,5 @@
 """Records which of a replay's messages failed again. A message counts once, however often Warren sees it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Saves what a check or a scan has found on the replay's job."""
 
-from __future__ import annotations
-
 from django.db import transaction
 
 from brokers.jobs.models import ACTIVE, Job, JobState

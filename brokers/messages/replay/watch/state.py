@@ -1,7 +1,5 @@
 """The evidence about a replay's sent messages, as stored in the job's progress. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Analyzes archived messages: new ones, and those that were analyzed with other settings."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Records that an archive has changed, in the transaction that changes it."""
 
-from __future__ import annotations
-
 from django.db.models import F, QuerySet
 
 from brokers.messages.cipher import create_sealed_key

@@ -3,8 +3,6 @@
 A message that was replayed or put back stays searchable for a day, so that a search can tell what happened to it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from typing import Final

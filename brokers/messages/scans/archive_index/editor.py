@@ -1,7 +1,5 @@
 """Builds the next revision of an archive's scan in memory, and commits it unless another process was faster."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Any, Final
 

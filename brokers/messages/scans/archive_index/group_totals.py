@@ -1,7 +1,5 @@
 """Adds up the blocks' tallies for the groups that have changed, and saves the groups' rows."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Chunks never change. An update writes new ones and keeps the replaced ones for a
 reading the revision that it started with. A revision is also its scan ID, and its time in Unix milliseconds.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Loads archived messages by ID for a scan, which stores no copy of them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Runs one step of an update. A step is a single transaction, so a killed process leaves nothing to clean up."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

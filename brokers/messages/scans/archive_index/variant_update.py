@@ -4,8 +4,6 @@ Which words tell variants apart depends on all of a group's messages. The choice
 only when the group or its list of variants has multiplied, so that the total work stays linear.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Corrects the lag and the consumer state of streams whose consumers are slow, stuck or missing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

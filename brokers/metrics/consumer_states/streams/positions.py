@@ -1,7 +1,5 @@
 """Follows each stream consumer from one listing to the next, and recognizes those that hang or leave."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Checks whether every Alertmanager instance is reachable."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 from brokers.notifications.channels.alertmanager.settings import Alertmanager

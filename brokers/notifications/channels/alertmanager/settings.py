@@ -1,7 +1,5 @@
 """Settings for an Alertmanager channel."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable
 from typing import Annotated

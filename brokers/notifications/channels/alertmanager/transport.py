@@ -6,8 +6,6 @@ Alertmanager also resolves an alert once its `endsAt` time has passed. To keep a
 it with `endsAt` a few minutes in the future.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import logging
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """Checks whether a chat or pager service is reachable, without sending a notification or a token."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from brokers.notifications.channels.apprise.responses import open_service_session

@@ -1,7 +1,5 @@
 """Sends an Apprise plugin's requests through Warren's HTTP session, and records the responses, which Apprise hides."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

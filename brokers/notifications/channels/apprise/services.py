@@ -1,7 +1,5 @@
 """Lists the supported Apprise services and builds Apprise clients for them."""
 
-from __future__ import annotations
-
 import re
 from importlib import import_module
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Settings for an Apprise channel."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Checks an email channel's settings with its SMTP server, without sending mail."""
 
-from __future__ import annotations
-
 import smtplib
 from contextlib import closing, suppress
 

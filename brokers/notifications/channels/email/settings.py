@@ -1,7 +1,5 @@
 """Settings for an email channel."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable
 from email.errors import HeaderParseError

@@ -1,7 +1,5 @@
 """Sends notifications over SMTP."""
 
-from __future__ import annotations
-
 import datetime as dt
 import smtplib
 import socket

@@ -1,7 +1,5 @@
 """Settings for a webhook channel."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable
 from typing import Annotated

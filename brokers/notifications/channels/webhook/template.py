@@ -4,8 +4,6 @@ Variables are substituted after the template is parsed, so a value such as a que
 have no loops or conditions, so rendering is always fast.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import re

@@ -1,7 +1,5 @@
 """Sends notifications to webhooks."""
 
-from __future__ import annotations
-
 import hmac
 import json
 

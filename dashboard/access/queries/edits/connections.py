@@ -1,7 +1,5 @@
 """Lists a plan's connections for its page: those that it will affect, or those that it left open."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Builds the history of permission changes, or a comparison of the permissions at two points in time."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Builds the page that shows a planned set of permission changes."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks, before a plan is applied, whether a refusal would reach the member who applies it."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from brokers.access.models import Plan

@@ -1,7 +1,5 @@
 """Summarizes a running trial for its page and the API."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Describes what a trial can't see."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 

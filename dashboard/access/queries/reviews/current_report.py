@@ -1,7 +1,5 @@
 """Returns a review's stored report, or a draft while the review is open."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.http import Http404

@@ -3,8 +3,6 @@
 Reports of closed reviews are stored as JSON. Any new field needs a default, so that older reports still load.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import hashlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Describes in words what a user's permissions allow on a vhost's existing queues and exchanges."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Final

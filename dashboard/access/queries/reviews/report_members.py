@@ -4,8 +4,6 @@ Operators can export a report but can't list members. A closed review therefore 
 and its report contains the document's SHA-256.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import Final
 

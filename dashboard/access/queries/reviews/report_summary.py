@@ -1,7 +1,5 @@
 """Writes the first page of a report. It uses only what the report recorded, never the broker's current state."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

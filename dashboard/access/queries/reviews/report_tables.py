@@ -1,7 +1,5 @@
 """The sections of a review's report as CSV."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Formats a RabbitMQ user's permissions, actual usage and suggested permissions for an access review."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass

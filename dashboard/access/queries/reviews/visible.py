@@ -1,7 +1,5 @@
 """Queries the access reviews that a member can see, which are limited to vhosts where they are an operator."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from django.db.models import Count, Q, QuerySet

@@ -1,7 +1,5 @@
 """Summarizes how a broker is polled and how much load polling causes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Builds the collector page, which shows whether polling is running and what it costs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

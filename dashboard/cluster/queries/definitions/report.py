@@ -1,7 +1,5 @@
 """Formats a definitions comparison as plain text, for the command line and for download."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Builds the checkboxes for choosing which definitions to import, and parses the submitted selection."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 For a user who can see only some vhosts, the charts show the sum of those vhosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from django.urls import reverse

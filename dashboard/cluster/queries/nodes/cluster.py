@@ -1,7 +1,5 @@
 """Fetches health checks, feature flags and memory details for the cluster and node pages."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The table of a broker's active exchanges, with their publish, confirm and unroutable rates."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds the node table and the health card on the broker page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

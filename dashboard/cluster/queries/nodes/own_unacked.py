@@ -1,7 +1,5 @@
 """Counts the unacked messages that Warren itself holds during a peek, dry run or replay."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import numpy as np

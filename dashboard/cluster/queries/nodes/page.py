@@ -1,7 +1,5 @@
 """Builds the data for the Cluster › Nodes page and its live updates: nodes, vhosts, traffic and polling."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Mapping, Sequence

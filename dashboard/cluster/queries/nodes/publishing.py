@@ -4,8 +4,6 @@ The cards show live metrics and lists of publishing channels. The lists are not 
 refreshed.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Builds the charts of load test results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from django.utils.text import slugify

@@ -1,7 +1,5 @@
 """Formats a load test's plan, settings, results and warnings as text."""
 
-from __future__ import annotations
-
 from brokers.cluster.probe.load.runs import LoadTestRun
 from brokers.cluster.probe.load.settings import MAX_LENGTH, MAX_LENGTH_BYTES, LoadTestSettings
 from brokers.core.text import formats

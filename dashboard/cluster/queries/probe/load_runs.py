@@ -1,7 +1,5 @@
 """Loads and formats stored load tests for pages, the API and CSV export."""
 
-from __future__ import annotations
-
 import csv
 import datetime as dt
 import io

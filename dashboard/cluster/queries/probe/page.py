@@ -1,7 +1,5 @@
 """Builds the flow probe page, with the latest run's step timings and 24 hours of statistics."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Sequence

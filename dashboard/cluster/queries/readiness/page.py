@@ -1,7 +1,5 @@
 """The cards and rows of the upgrade readiness page."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """A broker's upgrade readiness, limited to what a user may see."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Sums the publish outcomes of each client's open channels."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Finds the exchanges whose messages are being nacked, returned or dropped."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Collects the Publishers page's rows from the brokers and vhosts that a user may see."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Identifies keys without revealing them."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Fingerprints of the keys in use. These tables describe one database and its processes, so backups omit them."""
 
-from __future__ import annotations
-
 from django.db import models
 
 

@@ -1,7 +1,5 @@
 """Records the keys of running processes, so that no process encrypts with a key that another one lacks."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

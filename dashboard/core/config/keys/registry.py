@@ -4,8 +4,6 @@ Everything that is encrypted with `get_fernet` and stored must be listed here. N
 the keys, except sessions: passwords, API tokens and invitations are unkeyed hashes.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Decides whether this process's keys may be used with the database."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Django's PostgreSQL backend, adapted to work with connection poolers such as PgBouncer in transaction mode."""
 
-from __future__ import annotations
-
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 

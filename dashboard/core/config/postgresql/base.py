@@ -1,7 +1,5 @@
 """The database wrapper. Django loads it from a module with this name."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 from weakref import WeakSet
 

@@ -1,7 +1,5 @@
 """The database wrapper. Django loads it from a module with this name."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Any, Self
 from weakref import WeakSet

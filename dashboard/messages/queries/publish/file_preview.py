@@ -1,7 +1,5 @@
 """Summarizes a file of messages and predicts which queues will receive them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Describes who will receive a manually published message, and the result of publishing it."""
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The checks use data from the last poll and never query the broker.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Mapping

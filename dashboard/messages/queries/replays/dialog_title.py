@@ -1,7 +1,5 @@
 """The one sentence in which the replay dialog says what will happen."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from brokers.core.text.formats import isolate_bidi_text

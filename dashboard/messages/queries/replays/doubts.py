@@ -1,7 +1,5 @@
 """Groups the messages whose delivery a replay couldn't confirm, and recommends an action for each group."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """A compact summary of a dry run, stored with its replay and shown on the replay's page."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Which headers a user can edit in a replay, and the names of their form fields."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import quote, unquote
 

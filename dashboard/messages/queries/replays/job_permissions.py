@@ -1,7 +1,5 @@
 """Derives a job's permissions from what it does. Continuing a job requires the same permissions as starting it."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from brokers.jobs.models import Job

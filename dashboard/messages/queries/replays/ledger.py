@@ -3,8 +3,6 @@
 The ledger is stored in batches, and only the batches that are needed are decoded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Arranges a dry run's differences for the replay dialog. They are message content, so they are never stored."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

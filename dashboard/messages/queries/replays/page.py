@@ -1,7 +1,5 @@
 """Builds a replay's page and its live updates."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import Counter
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Parses the untrusted URL and subscription parameters of the replay and ledger lists."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 _LAST_PAGE = 1_000_000

@@ -1,7 +1,5 @@
 """Computes a replay's progress: its counts by outcome, remaining messages and rate."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Builds the live values of a replay's progress bar."""
 
-from __future__ import annotations
-
 from brokers.core.text import formats
 from brokers.messages.replay.state import load_state
 from dashboard.core.cells import Cell, Cells

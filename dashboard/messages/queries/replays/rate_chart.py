@@ -1,7 +1,5 @@
 """The chart of a replay's rate in messages per second."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Threshold, Trace

@@ -1,7 +1,5 @@
 """Warns that acting on some of a quorum queue's messages uses up redeliveries of the others."""
 
-from __future__ import annotations
-
 from brokers.messages.peek.descriptions import describe_redelivery_cost
 from brokers.messages.queues.counts import fetch_live_counts
 from brokers.messages.reading.read_decision import decide_read

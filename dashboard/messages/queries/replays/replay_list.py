@@ -1,7 +1,5 @@
 """Builds the replay list page and its live updates."""
 
-from __future__ import annotations
-
 import datetime as dt
 import sys
 from dataclasses import dataclass

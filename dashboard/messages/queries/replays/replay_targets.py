@@ -1,7 +1,5 @@
 """Lists the brokers, vhosts and queues that a user may replay messages to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.metrics.series.metrics import Kind

@@ -1,7 +1,5 @@
 """What dialogs and a job's page show about undo."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 

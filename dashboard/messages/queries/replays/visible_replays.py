@@ -1,7 +1,5 @@
 """Loads the replays that a user can see. Seeing a replay requires access to its source vhost."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Builds the text on a replay's page, such as the summary and the labels of the message counts."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from brokers.core.text import formats

@@ -1,7 +1,5 @@
 """Previews the effect of saving a policy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fetches a broker's policies and lists the queues and exchanges that the policies can match."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Pairs each policy with the queues and exchanges that it applies to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ On a cluster, this number is only a lower bound. The plugin stores each message 
 management API reports the count from just one node.
 """
 
-from __future__ import annotations
-
 from brokers.core.text import formats
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind

@@ -1,7 +1,5 @@
 """An exchange's settings, rates and bindings, read from the broker on request."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

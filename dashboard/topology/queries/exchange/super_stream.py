@@ -1,7 +1,5 @@
 """The tiles of a super stream's page."""
 
-from __future__ import annotations
-
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.status.super_streams import SuperStream

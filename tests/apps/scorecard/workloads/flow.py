@@ -1,7 +1,5 @@
 """Messages that stop arriving or being read, and healthy workloads that look similar."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pika.exceptions import AMQPConnectionError

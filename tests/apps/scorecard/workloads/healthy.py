@@ -1,7 +1,5 @@
 """Workloads for which nobody has to do anything."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Workloads that start healthy, and have a fault from `fault_s` on."""
 
-from __future__ import annotations
-
 import math
 import sys
 

@@ -1,7 +1,5 @@
 """Workloads that affect a whole broker, which has the production profile's own limits."""
 
-from __future__ import annotations
-
 from tests.apps.scorecard.application import CLASSIC, STREAM, Application
 from tests.apps.scorecard.workload import Setup, Suite
 

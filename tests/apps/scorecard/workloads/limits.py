@@ -1,7 +1,5 @@
 """Clients that reach a limit, and healthy workloads that look similar."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 

@@ -1,7 +1,5 @@
 """Messages that are destroyed or moved to an error queue, and healthy workloads that look similar."""
 
-from __future__ import annotations
-
 import itertools
 
 from tests.apps.scorecard.application import CLASSIC, STREAM, Application, Delivery, dead_letter_to

@@ -1,7 +1,5 @@
 """Conditions that were already there when the broker was added, and what happens when they get worse."""
 
-from __future__ import annotations
-
 from tests.apps.scorecard.application import CLASSIC, Application, dead_letter_to
 from tests.apps.scorecard.workload import PRODUCTION, Suite
 

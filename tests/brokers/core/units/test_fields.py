@@ -1,7 +1,5 @@
 """Units in other forms, API fields, command options and settings."""
 
-from __future__ import annotations
-
 import datetime as dt
 from argparse import ArgumentParser
 

@@ -1,7 +1,5 @@
 """What each parser accepts, and why it refuses the rest."""
 
-from __future__ import annotations
-
 import datetime as dt
 import random
 import re

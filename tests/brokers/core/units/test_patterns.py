@@ -1,7 +1,5 @@
 """Lists of name patterns in a form field."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 from hypothesis import example, given

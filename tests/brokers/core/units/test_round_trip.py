@@ -1,7 +1,5 @@
 """Every value that Warren prints parses back to itself, within its rounding."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import random

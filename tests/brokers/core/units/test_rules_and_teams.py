@@ -1,7 +1,5 @@
 """Units and warnings in rule and team files, forms and API requests."""
 
-from __future__ import annotations
-
 import re
 from io import StringIO
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The runner isolates, limits and records periodic tasks."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

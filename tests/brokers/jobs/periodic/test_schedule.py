@@ -1,7 +1,5 @@
 """The declared tasks are complete and consistent."""
 
-from __future__ import annotations
-
 from django.utils.module_loading import import_string
 
 from brokers.jobs import QUEUE

@@ -1,7 +1,5 @@
 """Simulates many queues with mixed traffic and scores the consumer lag estimates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Simulates a queue message by message, and the counters and delayed depths that a poll would see."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import numpy as np

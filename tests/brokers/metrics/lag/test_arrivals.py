@@ -1,7 +1,5 @@
 """Tests for the compact history of cumulative message arrivals."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Tests for lag accuracy over twenty simulated queues of each traffic pattern."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.brokers.metrics.lag.crowd import KINDS, score_estimates

@@ -1,7 +1,5 @@
 """Tests for current values of derived and rarely read metrics."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for slope, drain time and ratio calculations."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import example, given

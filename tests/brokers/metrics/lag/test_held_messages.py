@@ -1,7 +1,5 @@
 """The lag of a queue whose oldest messages are held while newer ones are acked."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.metrics.counters.statistics_interval import QueueCounters

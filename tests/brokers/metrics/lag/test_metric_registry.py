@@ -1,7 +1,5 @@
 """Tests for the registry of stored and derived metrics."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.metrics.definition import Form, MetricAggregation

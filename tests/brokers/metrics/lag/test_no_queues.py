@@ -1,7 +1,5 @@
 """Failure detection on a broker without queues."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from brokers.metrics.exits.ledger import find_unbalanced_queues

@@ -1,7 +1,5 @@
 """Tests for queues used over protocols other than AMQP 0-9-1, which RabbitMQ's queue counters omit."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that a queue's lag and state depend only on its own metrics."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given, settings

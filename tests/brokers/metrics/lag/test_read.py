@@ -1,7 +1,5 @@
 """Tests for reading derived metrics over time: single, combined, per object and ranked."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

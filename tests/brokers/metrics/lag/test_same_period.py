@@ -1,7 +1,5 @@
 """Tests that a queue's state, growth and drain time never contradict each other."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

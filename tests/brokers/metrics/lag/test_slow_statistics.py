@@ -1,7 +1,5 @@
 """Tests for consumer lag when queues report their depth only every 30 s."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

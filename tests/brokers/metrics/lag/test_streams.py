@@ -1,7 +1,5 @@
 """Tests that a stream's retained messages don't count as a backlog."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests for estimating consumer lag from counters and delayed depths, using simulated queues."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

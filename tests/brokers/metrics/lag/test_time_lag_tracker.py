@@ -1,7 +1,5 @@
 """Tests for the in-memory lag tracker and its recovery from stored snapshots."""
 
-from __future__ import annotations
-
 import msgspec
 import numpy as np
 import pytest

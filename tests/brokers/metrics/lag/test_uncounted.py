@@ -1,7 +1,5 @@
 """Tests for consumer lag with uncounted traffic: dead letters, rejects and expired messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

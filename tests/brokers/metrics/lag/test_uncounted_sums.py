@@ -1,7 +1,5 @@
 """Tests for vhost and exchange counters that omit AMQP 1.0 and MQTT traffic."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Fixtures for tests of stored history."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.brokers.metrics.series.histories import BEGIN, MINUTE, SLOTS, Written, walk

@@ -1,7 +1,5 @@
 """Generates random histories and records what was written, for comparison with what is read."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

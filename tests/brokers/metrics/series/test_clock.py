@@ -1,7 +1,5 @@
 """Tests that polls and rollups continue normally after future-dated history is dropped."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

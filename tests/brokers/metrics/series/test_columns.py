@@ -1,7 +1,5 @@
 """Tests for lossless, compact encoding of block columns."""
 
-from __future__ import annotations
-
 import base64
 import math
 

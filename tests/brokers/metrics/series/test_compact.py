@@ -1,7 +1,5 @@
 """Tests that compaction builds identical blocks for any batch size."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import numpy as np

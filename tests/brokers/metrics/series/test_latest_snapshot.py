@@ -1,7 +1,5 @@
 """Tests for the cached latest snapshot, with its names and current rates."""
 
-from __future__ import annotations
-
 import math
 import time
 

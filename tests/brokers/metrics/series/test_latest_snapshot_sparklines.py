@@ -1,7 +1,5 @@
 """Tests for the one-hour sparklines of the latest snapshot and their memory use."""
 
-from __future__ import annotations
-
 import time
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Merging raw spans keeps every poll, also while other processes read, merge or shorten them."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

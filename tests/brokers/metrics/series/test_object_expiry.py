@@ -1,7 +1,5 @@
 """Tests for expiring deleted objects and their history."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for reading series over time: gaps, rates and counter resets."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

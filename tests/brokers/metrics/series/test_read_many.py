@@ -1,7 +1,5 @@
 """Tests for reading many series at once: separately, summed, ranked and as past snapshots."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

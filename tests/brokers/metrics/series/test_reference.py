@@ -1,7 +1,5 @@
 """Compares reads of random histories with a naive reference implementation."""
 
-from __future__ import annotations
-
 import math
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Tests for retention limits, expiry and storage forecasts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

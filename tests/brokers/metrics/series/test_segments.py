@@ -1,7 +1,5 @@
 """Tests that the shortcut for constant objects doesn't change rollup samples."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

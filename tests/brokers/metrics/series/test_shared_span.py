@@ -1,7 +1,5 @@
 """Tests for reading a raw span that a minute rollup partly overlaps."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests that a rarely read metric keeps its value until the next reading is overdue."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests that corrupt history reads as a gap and doesn't stop upkeep."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

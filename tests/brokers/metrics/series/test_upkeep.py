@@ -1,7 +1,5 @@
 """Tests that compaction and rollups keep every sample exactly once and change no results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests for compaction, rollups and reads that run concurrently."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Runs a simulated queue through the consumer state logic, poll by poll."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

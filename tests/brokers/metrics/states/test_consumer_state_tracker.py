@@ -1,7 +1,5 @@
 """Tests that consumer states are rebuilt from stored snapshots after restarts and other workers' polls."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tests that queues are judged by their own pace: quiet while healthy, and a steady problem after a fault."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import replace

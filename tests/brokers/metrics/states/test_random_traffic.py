@@ -1,7 +1,5 @@
 """Tests that random traffic with a single consumer causes no false states."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests for consumer states with a 30 s `collect_statistics_interval` and 5 s polls."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

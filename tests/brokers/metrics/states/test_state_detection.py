@@ -1,7 +1,5 @@
 """Tests that each consumer state is detected within three polls and stays stable while it lasts."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that learned paces outlive the worker and its snapshots, and that overrides reach the polls."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Simulates workers message by message, and runs the polls through the consumer state logic."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Iterator, Sequence

@@ -3,8 +3,6 @@
 Each consumer of `shop.shipping` received `BODY` with the headers `RECEIVED`, from the exchange `orders`.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any, NamedTuple

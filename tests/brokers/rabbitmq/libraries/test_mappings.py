@@ -1,7 +1,5 @@
 """Failure mappings, and what happens to a group's history when its messages are regrouped."""
 
-from __future__ import annotations
-
 import json
 
 import pika

@@ -1,7 +1,5 @@
 """Reading and restoring each library's failed messages."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Replays to the source queue on a real broker, where a second queue subscribes to the same messages."""
 
-from __future__ import annotations
-
 import pika
 import pytest
 

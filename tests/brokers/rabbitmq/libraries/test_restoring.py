@@ -1,7 +1,5 @@
 """Which messages a replay restores, which it leaves alone, and where it sends them."""
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any

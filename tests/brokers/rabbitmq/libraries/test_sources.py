@@ -1,7 +1,5 @@
 """Finding a message's source queue in the topology."""
 
-from __future__ import annotations
-
 from brokers.messages.replay.routing.claims import Claims
 from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.rabbitmq.dead_letters.deaths import Origin

@@ -1,7 +1,5 @@
 """Compares where the messages are with where an operation must have left them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,5 @@
 """The operations that a fault interrupts. Each has its own vhost."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """A work queue and its dead-letter queue in their own vhost, as an application sees them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from random import Random

@@ -1,7 +1,5 @@
 """Stops all operations partway, causes one fault, and lets them finish."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

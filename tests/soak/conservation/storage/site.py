@@ -1,7 +1,5 @@
 """A broker or a cluster, and a Warren whose messages are stored on a small disk."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """What an administrator does with one vhost's dead letters, through Warren's API and dialogs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 from urllib.parse import urlencode
