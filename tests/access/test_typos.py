@@ -74,6 +74,11 @@ def test_invalid_pattern_gets_a_repair(pattern: str, fix: str) -> None:
     assert [(one.code, one.fix) for one in audit(pattern)] == [("invalid", fix)]
 
 
+@all_cases("pattern", ["^)", "^(orders", r"^orders\..*)$"])
+def test_unbalanced_parenthesis_is_reported(pattern: str) -> None:
+    assert [one.code for one in audit(pattern)] == ["invalid"]
+
+
 @all_cases(
     "pattern",
     [

@@ -19,7 +19,7 @@ from brokers.access.revert_findings import iter_revert_findings
 from brokers.access.usage_findings import add_usage_findings
 from brokers.core import clock
 from brokers.core.severity import RANKS, Severity
-from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine
+from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine, match_expression
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions, find_typo, has_full_permissions
 from brokers.rabbitmq.permissions.model import AccessIndex, Exchange, PermissionRow
 from brokers.rabbitmq.permissions.reach import list_anchored_prefixes, list_candidate_names
@@ -27,6 +27,7 @@ from brokers.rabbitmq.permissions.typos import may_have_typo
 
 # Matches expressions with no pitfalls: anchored at the start, with no alternation or glob-style `*`.
 _SOUND: Final = re.compile(r"\^(?:[^$|*]|(?<=\.)\*)*(?:\$$)?")
+_PLAIN: Final = re.compile(r"\^(?:[\w-]|\\\.|\.\*?)*+\$?")
 
 
 def compute_all_security_findings(index: PermissionIndex) -> list[AccessFinding]:
@@ -106,9 +107,14 @@ def _audit_permission_regex(index: PermissionIndex, row: PermissionRow, permissi
     # A repair is judged by the names that the regex doesn't match, which the reduced index leaves out.
     if may_have_typo(text) and (typo := find_typo(index.access, row, permission, index.names[row.vhost])):
         return [typo]
-    if is_simple_regex(text) and _SOUND.fullmatch(text):
+    if is_simple_regex(text) and _SOUND.fullmatch(text) and not _is_invalid(text, index.access.engine):
         return []
     return audit_permissions(_build_access_index_for_one_user(index, row, text))
+
+
+def _is_invalid(text: str, engine: Engine) -> bool:
+    """A plain name or prefix is always valid, and a broker can have too many of them to compile."""
+    return not _PLAIN.fullmatch(text) and match_expression(text, "", engine).invalid
 
 
 def _build_access_index_for_one_user(index: PermissionIndex, row: PermissionRow, text: str) -> AccessIndex:
