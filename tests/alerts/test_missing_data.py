@@ -1,8 +1,13 @@
 """Tests for what a rule does if its queue is gone or has no value."""
 
+from importlib import import_module
+from types import SimpleNamespace
+
 import msgspec
 import numpy as np
 import pytest
+from django.apps import apps
+from django.db import connection
 
 from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Watch
@@ -209,7 +214,7 @@ def test_broker_outage_is_not_missing_data():
     assert not Alert.objects.exists()
 
 
-def test_evaluation_state_is_shared_with_the_previous_release():
+def test_pending_alert_keeps_its_progress_through_the_migration():
     broker = make_broker()
     declare(broker, ["orders"])
     make_rule(**NO_CONSUMERS)
@@ -218,5 +223,7 @@ def test_evaluation_state_is_shared_with_the_previous_release():
     released = msgspec.defstruct("Released", fields, array_like=True)
     rows = msgspec.msgpack.decode(Watch.objects.get().memory, type=list[released])
     Watch.objects.update(memory=msgspec.msgpack.encode(rows))
+    migration = import_module("brokers.alerts.migrations.0025_convert_evaluation_states")
+    migration.convert(apps, SimpleNamespace(connection=connection))
     run_polls(broker, [2], [0])
     assert list_changes()[-1] == ("orders", 2, "pending", "firing")

@@ -76,7 +76,7 @@ def test_rule_that_becomes_a_sum_over_all_vhosts_stays_valid(rules):
     assert Rule.objects.values_list("sum", "notify_owners").get() == (True, False)
 
 
-def test_importing_again_updates_the_rules_of_release_1_1(rules):
+def test_importing_again_updates_separate_rules_for_each_name(rules):
     text = """
 - {alert: Deep, expr: 'rabbitmq_queue_messages{queue=~"a|b|c"} > 5'}
 - {alert: Total, expr: 'sum(rabbitmq_queue_messages) > 5'}

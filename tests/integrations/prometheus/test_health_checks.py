@@ -99,7 +99,7 @@ def test_readyz_fails_while_a_migration_is_missing() -> None:
     applied.delete()
     answer = Client().get("/readyz")
     assert answer.status_code == 503
-    assert "manage.py migrate" in parse_checks(answer)["migrations"]["sentence"]
+    assert "manage.py prepare" in parse_checks(answer)["migrations"]["sentence"]
     # Readiness recovers once the migrations are applied.
     for name in names:
         MigrationRecorder(connection).record_applied("series", name)
