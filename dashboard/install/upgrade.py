@@ -74,7 +74,7 @@ def _keep_sqlite_copy(say: Say) -> Iterator[None]:
     copy = Path(f"{path}.upgrading")
     # How many migrations the database had when the first attempt began, and how many it will have.
     marker = Path(f"{path}.upgrading-range")
-    applied = MigrationRecorder(connection).migration_qs.count()
+    applied = len(MigrationRecorder(connection).applied_migrations())
     began, goal = map(int, (marker.exists() and marker.read_text().split()) or (0, 0))
     if not began < applied < goal:
         copy.unlink(missing_ok=True)

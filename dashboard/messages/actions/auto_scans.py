@@ -126,10 +126,12 @@ def save_rule(
             # Two requests must not add the same rule. A unique index can't hold a long list of patterns.
             Broker.objects.select_for_update(no_key=True).get(pk=rule.broker_id)
             same = _find_same_rule(rule)
-            place = {"broker": rule.broker, "vhost": rule.vhost, "stored_selection": rule.stored_selection}
-            saved, is_new = AutoScanRule.objects.update_or_create(options | place, pk=same.pk if same else None)
+            saved = same or AutoScanRule(broker=rule.broker, vhost=rule.vhost, stored_selection=rule.stored_selection)
+            saved.mode = rule.mode
+            saved.raise_delivery_counts = rule.raise_delivery_counts
+            saved.save()
         rule.pk = saved.pk
-        done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
+        done.detail = "Replaced the rule with the same patterns." if same else "Added the rule."
         if rule.raise_delivery_counts:
             done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
         if collects and accepts_amqp10:
