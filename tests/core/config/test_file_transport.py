@@ -2,6 +2,7 @@
 
 import secrets
 import shutil
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from kombu import Connection
 from kombu.exceptions import ChannelError
 from kombu.simple import SimpleQueue
 
+from dashboard.core.config import file_transport
 from dashboard.core.config.file_transport import Transport
 from tests.support.waiting import scale_timeout
 
@@ -82,3 +84,12 @@ def test_write_failure_reports_its_cause(queue: SimpleQueue, folder: Path) -> No
     shutil.rmtree(folder)
     with pytest.raises(ChannelError, match=r"No message can be left in .*: No such file or directory"):
         queue.put({"number": 1})
+
+
+def test_idle_worker_stops_waiting_at_shutdown(connection: Connection, queue: SimpleQueue, monkeypatch) -> None:
+    """The test's own timeout ends it if the transport keeps waiting."""
+    monkeypatch.setattr(file_transport, "_stopping", threading.Event())
+    file_transport._stop_waiting()
+    queue.consumer.consume()
+    with pytest.raises(TimeoutError):
+        connection.drain_events(timeout=10**6)

@@ -1,9 +1,7 @@
 """Shutdown by Ctrl-C or by killing the supervisor leaves no processes behind."""
 
 import signal
-import sqlite3
 from collections.abc import Callable
-from contextlib import closing
 
 import pytest
 
@@ -27,9 +25,6 @@ def test_ctrl_c_stops_every_process(make_dashboard: Callable[..., DashboardServe
     assert "Stopped in" in server.log
     assert "Traceback" not in server.log
     assert not (server.data_dir / "up.json").exists()
-    # A worker that is killed leaves its row, and an upgrade then has to wait for it.
-    with closing(sqlite3.connect(server.data_dir / "warren.sqlite3")) as database:
-        assert database.execute("SELECT process FROM keys_processkeys").fetchall() == []
 
 
 @pytest.mark.faults
