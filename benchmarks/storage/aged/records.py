@@ -67,7 +67,7 @@ def _insert_alerts(past: Past) -> None:
         sent_ms=TIME,
         closed_ms=_END,
     )
-    past.insert(Silence, reason="Deploy", ends_ms=_END, object=_QUEUE, done=True)
+    past.insert(Silence, reason="Deploy", ends_ms=_END, done=True)
 
 
 def _insert_timeline(past: Past) -> None:

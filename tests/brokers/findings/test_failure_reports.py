@@ -13,6 +13,7 @@ from brokers.core.by_broker import clear_broker_caches
 from brokers.core.clock import now_ms
 from brokers.core.text.queue_links import build_queue_url
 from brokers.detection.analysis.snapshot import analyze_snapshot
+from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.models import Expectation
 from brokers.messages.reading.queue_lock import lock_queue
@@ -166,9 +167,11 @@ def test_expiry_can_be_marked_as_intended() -> None:
     broker = poll(Workload(speed=1, ttl_s=20, target=""))
     assert list_warnings()[0].startswith("critical work: Losing expired messages")
     target = {"kind": "queue", "vhost": "v", "name": "work", "code": "expiring"}
-    Expectation.objects.create(broker=broker, origin="user", severity="critical", recurring=True, at_ms=0, **target)
+    replace_expectation(
+        Expectation(broker=broker, origin="user", severity="critical", recurring=True, at_ms=0, **target)
+    )
     detect_problems(broker)
-    assert not any("expir" in warning for warning in list_warnings())
+    assert [warning for warning in list_warnings() if "expir" in warning] == []
 
 
 def test_reading_a_queue_is_recorded_after_its_lock_is_gone() -> None:

@@ -173,7 +173,7 @@ def test_unchanged_form_and_export_keep_every_value(root: User) -> None:
         _store_rule("d", measure="growth", below=-1.125),
         _store_rule("e", kind="node", measure="memory_alarm", above=0.5),
         _store_rule("f", measure="ready", above=1e18),
-        _store_rule("10.000", measure="publish_rate", usual=True, above=1.125, object="010"),
+        _store_rule("10.000", measure="publish_rate", usual=True, above=1.125, stored_selection={"include": ["010"]}),
     ]
     for text in (dump_rules(rules), convert_rules_to_json(dump_rules(rules))):
         assert diff_rules(read_rules(text.encode()), rules).same == len(rules)

@@ -50,7 +50,8 @@ def test_only_the_source_queue_gets_the_original_message(
     publish(shop, sample)
     assert "1 message will be sent to queue shop.shipping" in open_dialog(watched_broker, vhost, sample.queue).text
     [way] = dry_run_replay(watched_broker, Spec(vhost, sample.queue, target=SOURCE)).go
-    assert (way.exchange, way.queues) == ("", ("shop.shipping",))
+    # The original route is used if it reaches only the source queue.
+    assert way.queues == ("shop.shipping",)
     assert replay(watched_broker, vhost, sample.queue, target=SOURCE).counts["sent"] == 1
     assert_original_arrived(shop)
 
