@@ -21,7 +21,8 @@ def tidy() -> int:
     ended = Alert.objects.filter(state=AlertPhase.ENDED, ended_ms__lt=now - KEEPS_MS)
     never_fired = Alert.objects.exclude(state__in=OPEN).filter(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS)
     # A weekly silence in an old backup has an old period until it is renewed.
-    silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS, renews_ms=None)
+    # `renews_ms=None` would use the wrong index.
+    silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS).exclude(renews_ms__gte=0)
     return (
         delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
         + delete_in_batches(ended)
