@@ -11,7 +11,6 @@ import psutil
 from django.conf import settings
 from django.core.management import call_command
 from django.db import connection, transaction
-from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import Max
 from django.test import Client
 from django.utils import timezone
@@ -84,8 +83,6 @@ class Installation:
             Broker.objects.filter(pk=pk).update(
                 management_url=url, prometheus_urls=f"{url}/metrics", amqp_urls=amqp_url
             )
-        # Some cleanups start only 400 days after a migration.
-        MigrationRecorder.Migration.objects.update(applied=Broker.objects.get(pk=1).created_at)
         PollState.objects.update(capabilities_ms=0)
         Channel.objects.update(sealed=get_fernet().encrypt(json.dumps({"url": webhook_url}).encode()))
         for user in User.objects.all():

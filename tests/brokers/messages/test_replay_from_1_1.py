@@ -1,8 +1,13 @@
-"""A replay that release 1.1 left unfinished resumes."""
+"""A replay that release 1.1 left unfinished resumes after the migration."""
+
+from importlib import import_module
+from types import SimpleNamespace
 
 import msgspec
 import pika
 import pytest
+from django.apps import apps
+from django.db import connection
 
 from brokers.core import clock
 from brokers.messages.archive.safety_copies import get_safety_copies
@@ -55,6 +60,8 @@ def test_job_resumes_from_old_progress_and_ledger(any_broker, vhost):
     store_batch(job, 0, messages[0], SENT)
     store_batch(job, 1, messages[0], IN_DOUBT, NOTE)
     store_batch(job, 2, messages[1], SENT)
+    migration = import_module("brokers.messages.migrations.0044_convert_stored_formats")
+    migration.convert_ledgers(apps, SimpleNamespace(connection=connection))
 
     run_job_inline(job)
 
