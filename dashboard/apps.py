@@ -21,10 +21,10 @@ _JOB_MODULES = {
     "operations.check": "dashboard.operations.actions.outcome_checks",
 }
 _FAILURE_SIGNALS = {
-    "queue_scanned": "brokers.messages.scans.signals",
-    "archive_scanned": "brokers.messages.scans.signals",
-    "failures_collected": "brokers.messages.scans.signals",
-    "replay_checked": "brokers.messages.replay.watch.signals",
+    "queue_scanned": "brokers.messages.index.signals",
+    "archive_scanned": "brokers.messages.index.signals",
+    "failures_collected": "brokers.messages.index.signals",
+    "replay_checked": "brokers.messages.sending.watch.signals",
 }
 
 

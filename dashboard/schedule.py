@@ -111,9 +111,9 @@ TASKS = (
     # Of two concurrent updates, only one commits. Without a lease, a killed worker delays nothing.
     PeriodicTask(
         label="Archive indexing",
-        run="brokers.messages.scans.archive.index_changed_archives",
+        run="brokers.messages.index.archive.index_changed_archives",
         interval_s=0.5,
-        needs_rows="brokers.messages.scans.archive_index.due_check.CHANGED_ARCHIVES",
+        needs_rows="brokers.messages.index.archive_index.due_check.CHANGED_ARCHIVES",
         lease=False,
         queue=QUEUE,
     ),
@@ -133,7 +133,7 @@ TASKS = (
     ),
     PeriodicTask(
         label="Replay monitoring",
-        run="brokers.messages.replay.watch.follow_up.run_due_checks",
+        run="brokers.messages.jobs.replay.follow_up.run_due_checks",
         interval_s=0.5,
         needs_rows="brokers.jobs.due_check.DUE_FOLLOW_UPS",
         lease=False,
@@ -151,7 +151,7 @@ TASKS = (
     ),
     PeriodicTask(
         label="Cleanup after peeks",
-        run="brokers.messages.reading.queue_lock.release_abandoned_locks",
+        run="brokers.messages.reading.lock_cleanup.release_abandoned_locks",
         interval_s=60,
         lease=False,
         threads=2,
@@ -166,17 +166,17 @@ TASKS = (
     ),
     PeriodicTask(
         label="Automatic scan scheduling",
-        run="brokers.messages.auto_scans.scheduler.start_next_scan",
+        run="brokers.messages.follow.scheduler.start_next_scan",
         interval_s=1,
-        needs_rows="brokers.messages.auto_scans.due_check.DUE_RULES",
-        brokers="brokers.messages.auto_scans.due_check.list_due_broker_ids",
+        needs_rows="brokers.messages.follow.due_check.DUE_RULES",
+        brokers="brokers.messages.follow.due_check.list_due_broker_ids",
     ),
     PeriodicTask(
         label="Dead-letter collecting",
-        run="brokers.messages.auto_scans.collecting.schedule.start_collecting",
+        run="brokers.messages.follow.collecting.schedule.start_collecting",
         interval_s=1,
-        needs_rows="brokers.messages.auto_scans.due_check.COLLECTED_QUEUES",
-        brokers="brokers.messages.auto_scans.due_check.list_collecting_broker_ids",
+        needs_rows="brokers.messages.follow.due_check.COLLECTED_QUEUES",
+        brokers="brokers.messages.follow.due_check.list_collecting_broker_ids",
     ),
     PeriodicTask(
         label="Delivery limit policy check",
@@ -189,11 +189,11 @@ TASKS = (
     ),
     PeriodicTask(
         label="Collected queue check",
-        run="brokers.messages.auto_scans.collecting.monitor.check_collected_queues",
+        run="brokers.messages.follow.collecting.monitor.check_collected_queues",
         interval_s=20,
         limit_s=300,
-        needs_rows="brokers.messages.auto_scans.due_check.COLLECTED_QUEUES",
-        brokers="brokers.messages.auto_scans.due_check.list_brokers_with_collected_queues",
+        needs_rows="brokers.messages.follow.due_check.COLLECTED_QUEUES",
+        brokers="brokers.messages.follow.due_check.list_brokers_with_collected_queues",
         threads=4,
         queue=QUEUE,
     ),
@@ -242,12 +242,12 @@ TASKS = (
     ),
     _cleanup(
         label="Archive maintenance",
-        run="brokers.messages.archive.upkeep.maintain_archive",
+        run="brokers.messages.store.upkeep.maintain_archive",
         interval_s=60,
     ),
     _cleanup(
         label="Requeue check",
-        run="brokers.messages.delivery_limit.requeue_verdicts.settle_requeue_copies",
+        run="brokers.messages.reading.delivery_limit.requeue_verdicts.settle_requeue_copies",
         interval_s=60,
     ),
     _cleanup(
@@ -258,7 +258,7 @@ TASKS = (
     ),
     _cleanup(
         label="Replay outcome cleanup",
-        run="brokers.messages.replay.watch.repeat_failures.delete_old_failures",
+        run="brokers.messages.sending.watch.repeat_failures.delete_old_failures",
     ),
     _cleanup(label="Access history cleanup", run="brokers.access.tasks.tidy"),
     _cleanup(label="Alert cleanup", run="brokers.alerts.tasks.tidy"),

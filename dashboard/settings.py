@@ -118,7 +118,7 @@ RELATED_CHANGES_READER = "dashboard.timeline.queries.related.list_changes_for_no
 # See brokers.alerts.values.problem_flags.
 PROBLEM_FLAGS_READER = "brokers.detection.rule_flags.compute_problem_flags"
 # See brokers.polling.extra_metrics.
-POLL_METRIC_SOURCES = ["brokers.messages.auto_scans.poll_metrics.SOURCE"]
+POLL_METRIC_SOURCES = ["brokers.messages.follow.poll_metrics.SOURCE"]
 
 INSTALLED_APPS = [
     "django.contrib.auth",
@@ -146,7 +146,7 @@ INSTALLED_APPS = [
     "brokers.access.usage",
     "brokers.access",
     "brokers.access.reviews",
-    "brokers.messages.auto_scans",
+    "brokers.messages.followed",
     "brokers.findings.expected",
     "brokers.findings",
     "brokers.alerts",

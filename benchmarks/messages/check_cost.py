@@ -44,7 +44,7 @@ def _measure_ms(pid: int, idle: float, check: Callable[[], object]) -> float:
 
 
 def _prepare_checks(server: TestBroker, queues: int) -> dict[str, Callable[[], object]]:
-    from brokers.messages.auto_scans.collecting.monitor import check_collected_queues
+    from brokers.messages.follow.collecting.monitor import check_collected_queues
     from dashboard.cluster.queries.own_objects import fetch_own_objects
     from dashboard.messages.actions.policy_sync import sync_limit_policies
     from tests.messages.auto_scans.site import poll_now

@@ -39,8 +39,8 @@ def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests:
     from django.test import Client
 
     from brokers.messages.content.models import MaskingRule
-    from brokers.messages.peek.peeking import peek_queue
-    from brokers.messages.scans.selection import Selection
+    from brokers.messages.index.selection import Selection
+    from brokers.messages.reading.peek.peeking import peek_queue
     from dashboard.accounts.models import Role
     from dashboard.messages.queries.group_list import build_group_rows
     from dashboard.messages.queries.selected import get_scan_messages_url

@@ -58,7 +58,7 @@ def _time_peeks(folder: str, settings: dict, vhost: str, messages: int, peeks: i
     set_up_django(Path(folder), "ERROR")
     call_command("migrate", verbosity=0)
 
-    from brokers.messages.peek.peeking import peek_queue
+    from brokers.messages.reading.peek.peeking import peek_queue
     from brokers.registry.models import Broker
     from tests.support.messages.dead_letters import register_test_broker
 

@@ -131,9 +131,9 @@ def _replay_in_child(broker: dict[str, Any], setup: dict[str, Any], folder: str,
 def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[float, float]:
     """Return a replay's duration and its CPU time, in seconds."""
     from brokers.jobs import worker
-    from brokers.messages.replay import run as _  # noqa: F401 - a worker has imported it before its second job
-    from brokers.messages.replay.replay_job import start_replay
-    from brokers.messages.replay.spec import Spec, Target
+    from brokers.messages.jobs.replay import run as _  # noqa: F401 - a worker has imported it before its second job
+    from brokers.messages.ledger.replay_job import start_replay
+    from brokers.messages.ledger.spec import Spec, Target
 
     row = _get_or_add_broker(broker)
 
@@ -153,7 +153,7 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
         job.refresh_from_db()
         assert job.counts["sent"] == setup.to_move, vars(job)
         if job.params.get("keeps_undo"):
-            from brokers.messages.undo.copies import summarize_undo_copies
+            from brokers.messages.store.undo_copies import summarize_undo_copies
 
             assert summarize_undo_copies(job.pk).count == setup.to_move
         after_confirm_s = time.time() - job.ledger.aggregate(last=Max("settled_ms"))["last"] / 1000
@@ -166,7 +166,7 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
 
 
 def _time_scan(broker: TestBroker, setup: Setup) -> tuple[float, float]:
-    from brokers.messages.peek.filtering import PeekFilter, peek_and_group_messages
+    from brokers.messages.reading.peek.filtering import PeekFilter, peek_and_group_messages
 
     def run_scan(vhost: str) -> None:
         found = peek_and_group_messages(

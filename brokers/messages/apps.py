@@ -11,6 +11,6 @@ class MessagesConfig(AppConfig):
 
     def ready(self) -> None:
         """Register this package's background jobs."""
-        from brokers.messages import jobs  # noqa: PLC0415 - models are there only now
+        from brokers.messages import registration  # noqa: PLC0415 - models are there only now
 
-        jobs.register_jobs()
+        registration.register_jobs()

@@ -1,7 +1,7 @@
 """The periodic cleanup of scans."""
 
-from brokers.messages.scans import job as scans
-from brokers.messages.scans.archive import verify_archive_scans
+from brokers.messages.index.archive import verify_archive_scans
+from brokers.messages.jobs.peek import job as scans
 
 
 def tidy_scans() -> None:

@@ -11,9 +11,9 @@ from brokers.detection.failures.detection import update_collected_group_states, 
 from brokers.detection.failures.replays import apply_latest_replay_result, apply_replay_result
 from brokers.detection.runner import load_records
 from brokers.jobs.models import Job
-from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.followed.collected import is_collected
+from brokers.messages.index.signals import Arrival
 from brokers.messages.models import Scan
-from brokers.messages.scans.signals import Arrival
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.problems.broker_problems import load_broker_problems
 from brokers.problems.tracking import record_broker_problems

@@ -27,8 +27,8 @@ from brokers.core.text.secret_names import is_secret_name
 from brokers.findings.models import DetectorRecord
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
-from brokers.messages.replay.spec import REPLAY
-from brokers.messages.replay.state import load_state
+from brokers.messages.ledger.spec import REPLAY
+from brokers.messages.ledger.state import load_state
 from brokers.messages.signals import limit_policy_kept
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.secrets import hide_secrets

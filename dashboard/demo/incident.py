@@ -15,8 +15,8 @@ from django.db import DatabaseError, connections
 from django.http import Http404
 
 from brokers.core import clock
-from brokers.messages.auto_scans.collected import is_collected
-from brokers.messages.auto_scans.models import FollowMode
+from brokers.messages.followed.collected import is_collected
+from brokers.messages.followed.models import FollowMode
 from brokers.metrics.series.models import Snapshot
 from brokers.polling.models import PollState
 from brokers.rabbitmq.operations.table import OPERATIONS

@@ -11,8 +11,8 @@ from brokers.alerts.files import rule_import
 from brokers.alerts.rules.built_in import TEMPLATES
 from brokers.alerts.rules.document import RuleDocument
 from brokers.core import clock
-from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
+from brokers.messages.followed.models import AutoScanRule
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile, Team
 from dashboard.accounts.first_admin import USERNAME

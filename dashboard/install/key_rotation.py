@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from django.db import DEFAULT_DB_ALIAS, transaction
 
-from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive.segments import delete_segments
 from brokers.messages.models import ArchivedMessage, ArchiveKey, Scan
+from brokers.messages.store.contents import erase_messages
+from brokers.messages.store.segments import delete_segments
 from brokers.registry.credentials import get_fernet
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.core.config.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints

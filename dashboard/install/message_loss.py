@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from django.db.models import Count, QuerySet, Sum
 
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.messages.archive.segments import can_decrypt
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
+from brokers.messages.store.segments import can_decrypt
 
 _MAX_LISTED = 20
 

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from brokers.messages.archive.signals import archive_changed
-from brokers.messages.archive.storage import get_stored_messages
+from brokers.messages.index.store import delete_scans
 from brokers.messages.models import ArchivedMessage, Scan
-from brokers.messages.scans.store import delete_scans
+from brokers.messages.store.signals import archive_changed
+from brokers.messages.store.storage import get_stored_messages
 
 
 def reset_archive_indexes(queues: Iterable[tuple[int, str, str]]) -> None:

@@ -10,7 +10,7 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger.spec import Target
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries import find_retry_queues
 from brokers.registry.models import Broker

@@ -3,12 +3,12 @@
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.messages.archive import archiving
-from brokers.messages.archive.contents import erase_messages
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.peek.job import discard_scans
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, Place, Scan
-from brokers.messages.replay.spec import Target
-from brokers.messages.scans.job import discard_scans
+from brokers.messages.store.contents import erase_messages
 from brokers.messages.tasks import tidy_scans
 from brokers.teams.models import Team
 from dashboard.accounts.audit import get_command_line_actor

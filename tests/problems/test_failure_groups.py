@@ -13,13 +13,13 @@ from brokers.core.clock import DAY_MS, now_ms
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.detection.registry import get_detectors
 from brokers.findings.models import Occurrence
-from brokers.messages.auto_scans import safety
-from brokers.messages.auto_scans.collecting import checks
 from brokers.messages.content.models import FailureMapping, MaskingRule
+from brokers.messages.follow import safety
+from brokers.messages.follow.collecting import checks
+from brokers.messages.jobs.peek.job import ScanOutdatedError, discard_scans, refresh_scan
+from brokers.messages.jobs.replay.follow_up import check_replay
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import FailureGroup, Scan, ScanBaseline
-from brokers.messages.replay.spec import Target
-from brokers.messages.replay.watch.follow_up import check_replay
-from brokers.messages.scans.job import ScanOutdatedError, discard_scans, refresh_scan
 from brokers.notifications.channels.alertmanager.transport import build_alerts
 from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_due_notifications

@@ -5,7 +5,7 @@ import pytest
 
 from brokers.jobs.models import Job
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger.spec import Target
 from brokers.polling.models import PollState
 from dashboard.accounts.audit import ActionOutcome
 from dashboard.accounts.models import AuditEntry, Role

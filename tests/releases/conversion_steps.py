@@ -21,14 +21,14 @@ from brokers.findings.expected.cache import list_queues_with_expected_drops
 from brokers.findings.models import DetectorRecord, Occurrence
 from brokers.findings.storage import load_findings
 from brokers.jobs.models import Job
-from brokers.messages.archive.contents import load_contents, read_content
-from brokers.messages.archive.notes import Doubt
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue
+from brokers.messages.jobs.sources.archive_source import IN_DOUBT
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.attachment import Attachment, load_attachment
+from brokers.messages.ledger.spec import Edit, Spec
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.attachment import Attachment, load_attachment
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.sources.archive_source import IN_DOUBT
-from brokers.messages.replay.spec import Edit, Spec
+from brokers.messages.store.contents import load_contents, read_content
+from brokers.messages.store.notes import Doubt
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from brokers.registry.selection import EVERYTHING, NameSelection

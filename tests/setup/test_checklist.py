@@ -7,7 +7,7 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.jobs.periodic.backup_results import WARREN_DATA, record_backup_failure, record_backup_success
 from brokers.jobs.periodic.models import HeartbeatPing, TaskStatus
-from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule
+from brokers.messages.followed.models import AutoScanQueue, AutoScanRule
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.channels.services import update_channel
 from brokers.registry.details import QueueDetail

@@ -12,8 +12,8 @@ from django.db import connections
 
 from brokers.core.by_broker import clear_broker_caches
 from brokers.jobs.models import Job
-from brokers.messages.auto_scans.models import AutoScanQueue
-from brokers.messages.auto_scans.scheduler import RETRY_MS
+from brokers.messages.follow.scheduler import RETRY_MS
+from brokers.messages.followed.models import AutoScanQueue
 from brokers.messages.models import ArchivedMessage, QueueHold
 from tests.messages.auto_scans.site import Site
 from tests.soak.size import choose_size

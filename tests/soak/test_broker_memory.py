@@ -12,11 +12,11 @@ from django.db import connections
 from brokers.core.clock import now_ms
 from brokers.messages.files.export import export_messages
 from brokers.messages.files.spool import Spool
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.ledger.spec import MessageSelection, Spec, Target
 from brokers.messages.models import MemoryReservation
-from brokers.messages.queues.facts import fetch_queue_record
-from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE, REORDERED
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.spec import MessageSelection, Spec, Target
+from brokers.messages.reading.consuming.memory_budget import ARCHIVE_ADVICE, REORDERED
+from brokers.messages.reading.queues.facts import fetch_queue_record
 from tests.soak.size import choose_size
 from tests.support.messages.dead_letters import register_test_broker, replay
 from tests.support.messages.scans import scan_queue

@@ -9,7 +9,7 @@ import pika
 import pytest
 import requests
 
-from brokers.messages.replay.spec import MessageSelection, Target
+from brokers.messages.ledger.spec import MessageSelection, Target
 from tests.support.messages.dead_letters import register_test_broker, replay
 from tests.support.messages.scans import scan_queue
 from tests.support.rabbitmq.broker_memory import consume_positions, fill_queue

@@ -25,7 +25,7 @@ from brokers.access.models import Plan, Trial
 from brokers.access.reviews.lifecycle import NewReview, start_review
 from brokers.alerts.models import Channel, Rule
 from brokers.jobs.periodic.runner import find_idle_tasks
-from brokers.messages.auto_scans.models import AutoScanRule
+from brokers.messages.followed.models import AutoScanRule
 from brokers.metrics.series.models import Snapshot
 from brokers.polling import tasks
 from brokers.polling.claims import PollType, claim_poll

@@ -9,11 +9,11 @@ from brokers.cluster.probe.models import ProbeRound
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.models import Occurrence
 from brokers.jobs.models import Job
-from brokers.messages.archive.segments import write_segments
-from brokers.messages.archive.storage import insert_messages
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch
-from brokers.messages.undo.copies import KEPT_MS
+from brokers.messages.store.segments import write_segments
+from brokers.messages.store.storage import insert_messages
+from brokers.messages.store.undo_copies import KEPT_MS
 from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker

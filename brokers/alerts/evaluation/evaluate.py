@@ -26,7 +26,7 @@ from brokers.alerts.values.samples import MetricSamples
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
 from brokers.jobs.periodic.parts import run_part
-from brokers.messages.auto_scans.poll_metrics import has_collected_queues
+from brokers.messages.follow.poll_metrics import has_collected_queues
 from brokers.metrics.read import UnknownMetricError
 from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.metrics import Kind

@@ -19,11 +19,11 @@ from brokers.detection.failures.source_queues import SourceQueueFinder
 from brokers.findings.faults import FAILURE_PREFIX, parse_failure_group_id
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
-from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.groups import VERSION
+from brokers.messages.content.grouping import VERSION
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.index.group_rows import find_scanned_group
+from brokers.messages.index.store import get_usable_scans
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup
-from brokers.messages.scans.group_rows import find_scanned_group
-from brokers.messages.scans.store import get_usable_scans
 from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
 
 NEW_DAYS = 7

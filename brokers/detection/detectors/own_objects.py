@@ -8,9 +8,9 @@ from brokers.detection.detector import Context, Detector, Result
 from brokers.findings.faults import POLICY_COPY, STRANDED
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
-from brokers.messages.delivery_limit.interrupted_reads import UNREADABLE_ADVICE, describe_stranded_messages
-from brokers.messages.delivery_limit.safety_net import UNREADABLE
 from brokers.messages.models import LimitProblem, QueueHold, UnlimitedQueue
+from brokers.messages.reading.delivery_limit.interrupted_reads import UNREADABLE_ADVICE, describe_stranded_messages
+from brokers.messages.reading.delivery_limit.safety_net import UNREADABLE
 
 
 def _detect(context: Context) -> Result:

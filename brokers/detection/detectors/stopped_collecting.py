@@ -9,9 +9,9 @@ from brokers.detection.detector import Context, Detector, Result
 from brokers.findings.faults import COLLECTING_STOPPED, SHORTER_RETENTION
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
-from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.auto_scans.safety import ReasonCode
+from brokers.messages.follow.safety import ReasonCode
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.followed.models import CollectedQueue
 
 # These often end by themselves, so they notify only after a delay. The next attempt adds a code that is missing.
 _PASSING = {ReasonCode.TEMPORARY, ReasonCode.REPLAYING, ReasonCode.CONSUMERS, ReasonCode.NONE}

@@ -8,8 +8,8 @@ from brokers.detection.detector import Context, Detector, Result
 from brokers.findings.faults import SCANS_STOPPED
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
-from brokers.messages.auto_scans.models import AutoScanQueue
-from brokers.messages.auto_scans.safety import ReasonCode
+from brokers.messages.follow.safety import ReasonCode
+from brokers.messages.followed.models import AutoScanQueue
 from brokers.messages.models import ScanBaseline
 
 _COLLECT = "Replay or archive its messages. At any length, Warren can follow it by moving messages to the archive."

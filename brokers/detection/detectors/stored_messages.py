@@ -9,10 +9,10 @@ from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.findings.faults import COLLECTING_AMQP10, DAMAGED
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
-from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.queues import amqp10_use
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.followed.models import CollectedQueue
+from brokers.messages.reading.queues import amqp10_use
+from brokers.messages.store.damage import get_damaged_segments
 
 
 def _detect(context: Context) -> Result:

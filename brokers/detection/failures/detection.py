@@ -13,6 +13,10 @@ from django.db.models import QuerySet
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.jobs.models import Job
+from brokers.messages.index.signals import Arrival
+from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import REPLAY
+from brokers.messages.ledger.state import load_state
 from brokers.messages.models import (
     ArchivedMessage,
     FailureGroup,
@@ -23,10 +27,6 @@ from brokers.messages.models import (
     ScanBaseline,
     ScanGroup,
 )
-from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.spec import REPLAY
-from brokers.messages.replay.state import load_state
-from brokers.messages.scans.signals import Arrival
 
 # After this time, the groups of an expired scan are deleted, and would look new.
 _GROUPS_KEPT_MS = 30 * DAY_MS

@@ -6,15 +6,15 @@ from django.db.models import Exists, OuterRef, Q
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.followed.collected import is_collected
+from brokers.messages.index.archive_index.layout import load_manifest
+from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
+from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
+from brokers.messages.ledger.watch_state import MAX_WATCH_MS
 from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, GroupState, Place, Scan, ScanGroup
-from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.replay_outcome import Outcome, get_replay_result
-from brokers.messages.replay.spec import REPLAY, Spec, parse_replay_spec
-from brokers.messages.replay.watch.state import MAX_WATCH_MS
-from brokers.messages.scans.archive_index.layout import load_manifest
-from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
+from brokers.messages.sending.watch.replay_outcome import Outcome, get_replay_result
 
 logger = logging.getLogger(__name__)
 Kind = GroupEvent.Kind

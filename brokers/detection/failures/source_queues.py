@@ -3,12 +3,12 @@
 import logging
 from collections import Counter
 
+from brokers.messages.index.index import load_summary
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.index.store import ScanUnavailableError
+from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.models import ScanGroup
-from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
-from brokers.messages.replay.routing.route_lookup import count_by_source_queue
-from brokers.messages.scans.index import load_summary
-from brokers.messages.scans.selection import Selection, select_messages
-from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.sending.preparing.route_lookup import count_by_source_queue
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.routing.keys import BudgetSpentError

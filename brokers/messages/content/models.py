@@ -119,7 +119,7 @@ class SavedHeaderEdit(models.Model):
 
 
 class ReplayChoice(models.Model):
-    """A user's answer about a queue, which later replay dialogs reuse. See `replay.routing.choices`."""
+    """A user's answer about a queue, which later replay dialogs reuse. See `sending.routing.choices`."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
     vhost = models.CharField(max_length=255)

@@ -15,15 +15,14 @@ from brokers.core import clock
 from brokers.messages.content.decoding.body import Body, BodyForm, decode_body
 from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.decoding.values import Binary, encode_json
+from brokers.messages.content.failure_details import FailureDetails, extract_failure_details
+from brokers.messages.content.grouping import Group, compute_group, read_group_and_failure, split_by_listener
 from brokers.messages.content.masking.message import MaskedMessage, mask_message
 from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.masking.values import mask_text
 from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
 from brokers.messages.content.text_search import build_search_variants
 from brokers.messages.errors import MaskedExportError
-from brokers.messages.groups import Group, compute_group
-from brokers.messages.groups.details import FailureDetails, extract_failure_details
-from brokers.messages.groups.grouping import read_group_and_failure, split_by_listener
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties

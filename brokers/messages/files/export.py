@@ -8,21 +8,21 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive import archiving
-from brokers.messages.archive.contents import read_content
-from brokers.messages.archive.storage import iter_loaded_messages
 from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.errors import MaskedExportError
 from brokers.messages.files.spool import Spool
 from brokers.messages.identity import COUNT_HEADERS
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.peek.planning import PeekMethod
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.peek.streams import Start
-from brokers.messages.reading.memory_budget import REORDERED
+from brokers.messages.reading.consuming.memory_budget import REORDERED
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.peek.reach import predict_scan_reach
+from brokers.messages.reading.peek.report import PeekedMessage
+from brokers.messages.reading.peek.streams import Start
+from brokers.messages.reading.queues.planning import PeekMethod
 from brokers.messages.reading.read_decision import PeekRefusedError, decide_read
-from brokers.messages.scans.reach import predict_scan_reach
+from brokers.messages.store.contents import read_content
+from brokers.messages.store.storage import iter_loaded_messages
 from brokers.rabbitmq.amqp.properties import edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker

@@ -4,7 +4,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final
 
-from brokers.messages.publishing.publisher import PublishStatus
+from brokers.messages.sending.publishing.publisher import PublishStatus
 
 _MAX_LISTED_FAILURES: Final = 20
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from brokers.messages.cipher import seal, unseal
-from brokers.messages.peek.report import PeekedMessage
+from brokers.messages.reading.peek.report import PeekedMessage
 
 _IN_MEMORY = 8 << 20
 

@@ -20,7 +20,7 @@ class Place(models.TextChoices):
     REPLAYED = "replayed", "Replayed"
     PUT_BACK = "put_back", "Put back"
     DISCARDED = "discarded", "Deleted"
-    COPY = "copy", "Safety copy"  # see `brokers.messages.archive.safety_copies`
+    COPY = "copy", "Safety copy"  # see `brokers.messages.store.safety_copies`
 
 
 WITH_CONTENT = (Place.HERE, Place.LEAVING, Place.COPY)
@@ -57,12 +57,12 @@ class ArchiveKey(models.Model):
 
 
 class ArchiveSegment(models.Model):
-    """The compressed and encrypted content of some messages. See `brokers.messages.archive.segments`."""
+    """The compressed and encrypted content of some messages. See `brokers.messages.store.segments`."""
 
     key = models.ForeignKey(ArchiveKey, on_delete=models.CASCADE, related_name="segments", db_index=False)
     # Set only for undo copies, which have no `ArchivedMessage` rows.
     job_id = models.BigIntegerField(null=True)
-    # Undo copies have no expiry while they await an answer. See `brokers.messages.undo.copies`.
+    # Undo copies have no expiry while they await an answer. See `brokers.messages.store.undo_copies`.
     expires_ms = models.BigIntegerField(null=True)
     # For the undo copies of sent messages: how many of the job's first messages must be acked to cover them all.
     required_acks = models.BigIntegerField(null=True)
@@ -99,7 +99,7 @@ class DroppedCopies(models.Model):
 class ArchivedMessage(models.Model):
     """A message that Warren removed from its queue and stored in the archive.
 
-    Read and erase its content with `brokers.messages.archive.contents`.
+    Read and erase its content with `brokers.messages.store.contents`.
     """
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="archived_messages", db_index=False)
@@ -119,7 +119,7 @@ class ArchivedMessage(models.Model):
     expires_ms = models.BigIntegerField(null=True)
     # Identifies the message. See `brokers.messages.identity`.
     digest = models.BinaryField()
-    # Set for a message from a safety queue, whose digest changed on the way. See `archive.storage`.
+    # Set for a message from a safety queue, whose digest changed on the way. See `store.storage`.
     rescue_digest = models.BinaryField(null=True)
     # The values at the time of archiving.
     redelivered = models.BooleanField(default=False)
@@ -128,7 +128,7 @@ class ArchivedMessage(models.Model):
     acknowledged = models.BooleanField(default=False)
     # True if the queue has been read since, while the message may still have been in it. Null otherwise.
     read_since = models.BooleanField(null=True)
-    # The key of its failure group (see `brokers.messages.groups`). It can be empty: see `archive.group_keys`.
+    # The key of its failure group (see `content.grouping`). It can be empty: see `store.group_keys`.
     group_key = models.CharField(max_length=64, blank=True, default="")
     place = models.CharField(max_length=10, choices=Place.choices, default=Place.HERE)
     # When the message left the archive or the safety copies, and who removed it.
@@ -136,7 +136,7 @@ class ArchivedMessage(models.Model):
     left_by = models.CharField(max_length=150, null=True)  # noqa: DJ001 - adding a nullable column rewrites no rows
     # Tells users why the message was archived or could not be sent.
     note = models.TextField(blank=True, default="")
-    # Why the message may already be at its target: an `archive.notes.Doubt`.
+    # Why the message may already be at its target: an `store.notes.Doubt`.
     doubt = models.CharField(max_length=20, blank=True, default="")
 
     # The cache of `contents.read_content`.

@@ -54,7 +54,7 @@ class QueueHold(models.Model):
 
 
 class MemoryReservation(models.Model):
-    """The broker memory that one read may use on each of `nodes`. See `brokers.messages.reading.memory_budget`."""
+    """The broker memory that one read may use on each of `nodes`. See `reading.consuming.memory_budget`."""
 
     # The cluster's name rather than a broker, because a cluster can be added to Warren more than once.
     cluster = models.TextField()

@@ -37,7 +37,7 @@ class ReplayEdit(models.Model):
 
 
 class RepeatFailure(models.Model):
-    """A replayed message that Warren has seen in a dead-letter queue. See `replay.watch.repeat_failures`."""
+    """A replayed message that Warren has seen in a dead-letter queue. See `sending.watch.repeat_failures`."""
 
     # The rows are deleted long before the job. See `delete_old_failures`.
     job_id = models.BigIntegerField()

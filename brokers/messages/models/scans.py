@@ -45,7 +45,7 @@ class Scan(models.Model):
     removed = models.BinaryField(default=b"")
     # The state of the jobs and the archive that `removed` was computed from.
     removals_state = models.CharField(max_length=32, blank=True, default="")
-    # The rest is only for an archive. See `brokers.messages.scans.archive_index`.
+    # The rest is only for an archive. See `brokers.messages.index.archive_index`.
     # The number of the current `INDEX` chunk, which is the highest chunk number.
     manifest = models.IntegerField(default=0, db_default=0)
     # How often the archive has changed, and how many of those changes a worker has handled.
@@ -111,7 +111,7 @@ class ScanGroup(models.Model):
     found_ms = models.BigIntegerField(null=True)
     # Failure counts in equal intervals of the scan's time range.
     trend = models.JSONField(default=list)
-    # An encrypted `brokers.messages.scans.index.GroupSummary`.
+    # An encrypted `brokers.messages.index.index.GroupSummary`.
     sealed = models.BinaryField()
 
     class Meta:

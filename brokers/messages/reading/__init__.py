@@ -1,1 +1,1 @@
-"""Consumes from a queue for a peek or a job: one reader at a time, within the broker's memory."""
+"""Reads queues without losing messages. Every read holds the `queue_lock` and obeys the `read_decision`."""

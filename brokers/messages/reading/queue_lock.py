@@ -9,8 +9,6 @@ import logging
 import secrets
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
-from functools import partial
 
 from django.db import IntegrityError, transaction
 from django.db.models import Q
@@ -18,21 +16,20 @@ from django.db.models import Q
 from brokers.core import clock, leases
 from brokers.core.leases import Lease
 from brokers.jobs.models import JobState
-from brokers.jobs.periodic.parts import run_part
-from brokers.messages.archive import storage
-from brokers.messages.archive.notes import ArchiveNote, Doubt
-from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
-from brokers.messages.delivery_limit import interrupted_reads, safety_net
-from brokers.messages.delivery_limit.interrupted_reads import REQUEUED_WITHIN_MS, may_still_hold_messages
-from brokers.messages.delivery_limit.requeue_copies import RequeueCopies, delete_copies_of_rescued_messages
 from brokers.messages.errors import MessagesError
+from brokers.messages.followed.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.identity import hash_message
+from brokers.messages.ledger import rescued_messages
+from brokers.messages.ledger.replay_job import get_exclusive_jobs
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
-from brokers.messages.peek.planning import CrashProtection
-from brokers.messages.queues.facts import QueueInfo
-from brokers.messages.reading.memory_budget import SharedMemoryBudget
-from brokers.messages.replay.recovery import rescued_messages
-from brokers.messages.replay.replay_job import get_exclusive_jobs
+from brokers.messages.reading.consuming.memory_budget import SharedMemoryBudget
+from brokers.messages.reading.consuming.requeue_copies import RequeueCopies, delete_copies_of_rescued_messages
+from brokers.messages.reading.delivery_limit import interrupted_reads, safety_net
+from brokers.messages.reading.delivery_limit.interrupted_reads import REQUEUED_WITHIN_MS, may_still_hold_messages
+from brokers.messages.reading.queues.facts import QueueInfo
+from brokers.messages.reading.queues.planning import CrashProtection
+from brokers.messages.store import storage
+from brokers.messages.store.notes import ArchiveNote, Doubt
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.errors import ChannelClosedError
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError, ResponseError
@@ -376,58 +373,6 @@ def load_queue_hold(broker: Broker, vhost: str, queue: str) -> QueueHold:
     """Return the queue's `QueueHold` row, or a new unsaved one if there is none."""
     row = QueueHold.objects.filter(broker=broker, vhost=vhost, queue=queue).first()
     return row or QueueHold(broker=broker, vhost=vhost, queue=queue)
-
-
-@dataclass(frozen=True, slots=True)
-class LeftoverGuard:
-    """A temporary policy or queue that Warren could not delete from the broker.
-
-    `reason` is the error message, which may reveal the broker's address.
-    """
-
-    detail: str
-    reason: str
-
-
-def find_leftover_temporary_policy(broker: Broker, vhost: str, queue: str) -> LeftoverGuard | None:
-    """Return the temporary policy or queue that Warren failed to delete after reading a queue, if any."""
-    row = load_queue_hold(broker, vhost, queue)
-    if not row.guard_problem:
-        return None
-    if row.stranded:
-        return LeftoverGuard(f"{interrupted_reads.describe_stranded_messages(row)} See Problems.", row.guard_problem)
-    return LeftoverGuard(
-        f"Warren could not remove {row.temporary_objects_description}, and retries every minute. "
-        "To clean up manually, delete any "
-        "policy first, and delete a queue only once it is empty.",
-        row.guard_problem,
-    )
-
-
-def release_abandoned_locks() -> int:
-    """Release the locks of crashed processes and delete their temporary policies and queues.
-
-    Return the number of locks that could not be cleaned up. A Celery task calls this every minute.
-    """
-    rows = QueueHold.objects.filter(leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)).exclude(
-        claim="", policy="", safety_queue=""
-    )
-    return sum(
-        run_part("Queue lock cleanup", row.broker_id, partial(_release_abandoned_lock, row), default=True, limit_s=300)
-        for row in rows.select_related("broker")
-    )
-
-
-def _release_abandoned_lock(row: QueueHold) -> bool:
-    """Return whether a temporary policy or queue is left."""
-    lease = leases.acquire_lease(QueueHold.objects.filter(pk=row.pk), LEASE_MS)
-    if lease is None:
-        return False
-    row.refresh_from_db()
-    hold = QueueLock(row.broker, row, lease)
-    hold.in_doubt = storage.load_possible_redeliveries(row.broker, row.vhost, row.queue)
-    hold.release()
-    return QueueHold.objects.filter(pk=row.pk).exclude(policy="", safety_queue="").exists()
 
 
 def _acquire_lease(broker: Broker, vhost: str, queue: str, job_id: int | None) -> tuple[QueueHold, Lease]:

@@ -9,10 +9,13 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from brokers.core import clock
-from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.errors import MessagesError
-from brokers.messages.peek.descriptions import describe_peek
-from brokers.messages.peek.planning import (
+from brokers.messages.reading import queue_lock
+from brokers.messages.reading.consuming.memory_budget import ORDER_SHARE, count_messages_that_fit
+from brokers.messages.reading.queues import facts
+from brokers.messages.reading.queues.counts import fetch_live_counts, fetch_queue_counts
+from brokers.messages.reading.queues.descriptions import describe_peek
+from brokers.messages.reading.queues.planning import (
     ONE_BY_ONE_AT_MOST,
     ArchiveReason,
     CrashProtection,
@@ -22,14 +25,8 @@ from brokers.messages.peek.planning import (
     QueueProperties,
     needs_policy_consent,
 )
-from brokers.messages.peek.planning import build_peek_plan as plan_of
-from brokers.messages.queues import facts
-from brokers.messages.queues.counts import (
-    fetch_live_counts,
-    fetch_queue_counts,
-)
-from brokers.messages.reading import queue_lock
-from brokers.messages.reading.memory_budget import ORDER_SHARE, count_messages_that_fit
+from brokers.messages.reading.queues.planning import build_peek_plan as plan_of
+from brokers.messages.reading.queues.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

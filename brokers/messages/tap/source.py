@@ -3,7 +3,7 @@
 import secrets
 
 from brokers.messages.errors import TapError
-from brokers.messages.queues.facts import get_api_as_management_user
+from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.tap.firehose import LONGEST_EXCHANGE_NAME, TapTarget
 from brokers.messages.tap.tracing import fetch_has_amqp10_sign_ins, get_amqp10_connections
 from brokers.rabbitmq.management.client import Management

@@ -5,10 +5,10 @@ The stored notification never contains them, so the channel's current setting an
 
 from msgspec.structs import replace
 
-from brokers.messages.scans.group_rows import find_scanned_group
-from brokers.messages.scans.index import GroupSummary, load_summary
-from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.index.group_rows import find_scanned_group
+from brokers.messages.index.index import GroupSummary, load_summary
+from brokers.messages.index.store import ScanUnavailableError
+from brokers.messages.jobs.peek.job import ScanOutdatedError, refresh_scan
 from brokers.notifications.message import Message
 from brokers.rabbitmq.errors import truncate_as_single_line
 

@@ -11,7 +11,7 @@ from django.db.models.lookups import IsNull
 from brokers.core import clock
 from brokers.core.large_tables import list_distinct_values, match_unindexed
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.replay.spec import REPLAY
+from brokers.messages.ledger.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.action_names import build_action_filter, get_main_name
 from dashboard.accounts.audit import ActionOutcome

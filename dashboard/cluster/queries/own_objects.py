@@ -10,8 +10,8 @@ import msgspec
 from brokers.core import clock
 from brokers.core.text.wording import format_truncated_list
 from brokers.detection.clients.reading import load_definitions
-from brokers.messages.delivery_limit.interrupted_reads import describe_stranded_messages
 from brokers.messages.models import QueueHold, UnlimitedQueue
+from brokers.messages.reading.delivery_limit.interrupted_reads import describe_stranded_messages
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management

@@ -15,7 +15,7 @@ from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.core import clock
-from brokers.messages.auto_scans.models import AutoScanRule
+from brokers.messages.followed.models import AutoScanRule
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker

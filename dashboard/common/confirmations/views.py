@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from brokers.messages.undo.availability import PAGE_TEXTS
+from brokers.messages.sending.undo.availability import PAGE_TEXTS
 from dashboard.accounts.audit import get_request_actor
 from dashboard.common.confirmations.arrivals import is_receiving_messages
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token

@@ -1,7 +1,7 @@
 """Protects the messages of a queue that is being replayed."""
 
 from brokers.jobs.models import LIVE
-from brokers.messages.replay.replay_job import get_exclusive_jobs
+from brokers.messages.ledger.replay_job import get_exclusive_jobs
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 

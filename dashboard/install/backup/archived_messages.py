@@ -19,12 +19,6 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models import Q, QuerySet, TextField, Value
 from django.db.models.functions import Concat, Trim
 
-from brokers.messages.archive import segments
-from brokers.messages.archive.contents import ERASED, erase_messages
-from brokers.messages.archive.damage import find_damage
-from brokers.messages.archive.notes import ArchiveNote, Doubt
-from brokers.messages.archive.space import load_settings, update_settings
-from brokers.messages.archive.storage import get_messages_with_content, get_stored_messages
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import (
     WITH_CONTENT,
@@ -35,6 +29,12 @@ from brokers.messages.models import (
     ReplayEdit,
     Scan,
 )
+from brokers.messages.store import segments
+from brokers.messages.store.contents import ERASED, erase_messages
+from brokers.messages.store.damage import find_damage
+from brokers.messages.store.notes import ArchiveNote, Doubt
+from brokers.messages.store.space import load_settings, update_settings
+from brokers.messages.store.storage import get_messages_with_content, get_stored_messages
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker, ObjectRevision
 from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql

@@ -16,8 +16,8 @@ from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.recorder import MigrationRecorder
 
-from brokers.messages.archive.damage import find_damage
 from brokers.messages.models import ArchiveSegment
+from brokers.messages.store.damage import find_damage
 from dashboard.core.config.keys.registry import KeyUsage, read_key_usage
 from dashboard.install.backup import contents, rows
 from dashboard.install.backup.contents import BackupError

@@ -2,8 +2,8 @@
 
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
-from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.followed.models import CollectedQueue
 from brokers.messages.models import UnlimitedQueue
 
 

@@ -22,7 +22,6 @@ from django.db.models import SET_NULL, Sum
 
 from brokers.core import clock
 from brokers.jobs.models import Job
-from brokers.messages.archive.storage import get_messages_with_content
 from brokers.messages.models import (
     ArchivedMessage,
     ArchiveKey,
@@ -31,6 +30,7 @@ from brokers.messages.models import (
     DroppedCopies,
     LedgerBatch,
 )
+from brokers.messages.store.storage import get_messages_with_content
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry

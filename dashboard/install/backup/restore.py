@@ -20,7 +20,7 @@ from brokers.core import clock
 from brokers.core.clock import HOUR_MS
 from brokers.core.database_id import read_database_id
 from brokers.jobs.models import LIVE, Job, JobRequest, JobState
-from brokers.messages.archive.expiry import count_overdue_messages
+from brokers.messages.store.expiry import count_overdue_messages
 from brokers.notifications.channels.services import requeue_undelivered_alerts
 from dashboard.accounts.audit import ActionOutcome, act, get_command_line_actor, redact_secrets
 from dashboard.accounts.models import AuditEntry

@@ -8,10 +8,10 @@ from django.db.models import Max, QuerySet, Sum
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobRequest, JobState
-from brokers.messages.archive.damage import find_damage, repair_segments
+from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import REPLAY
 from brokers.messages.models import ArchiveSegment, DroppedCopies, LedgerBatch
-from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.spec import REPLAY
+from brokers.messages.store.damage import find_damage, repair_segments
 from dashboard.accounts.models import AuditEntry
 from dashboard.install.backup.rows import advance_sequences
 from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql

@@ -5,13 +5,13 @@ from http import HTTPStatus
 from typing import Any, Final, Protocol
 
 from brokers.access.records import Key, RecordKind
-from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
-from brokers.messages.peek.descriptions import describe_peek
-from brokers.messages.peek.planning import PeekMethod, needs_policy_consent
-from brokers.messages.peek.report import PeekReport
-from brokers.messages.queues.counts import fetch_live_counts
-from brokers.messages.queues.facts import fetch_queue_info
-from brokers.messages.reading.memory_budget import count_messages_that_fit
+from brokers.messages.followed.give_way import suspend_auto_scans, suspend_collecting
+from brokers.messages.reading.consuming.memory_budget import count_messages_that_fit
+from brokers.messages.reading.peek.report import PeekReport
+from brokers.messages.reading.queues.counts import fetch_live_counts
+from brokers.messages.reading.queues.descriptions import describe_peek
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import PeekMethod, needs_policy_consent
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.rabbitmq.operations.operation import Step

@@ -5,16 +5,16 @@ from dataclasses import replace
 from typing import Final
 
 from brokers.core import clock
-from brokers.messages.archive.storage import read_delivery_count, store_messages
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.peek.peeking import AT_DELIVERY_LIMIT
-from brokers.messages.peek.planning import CrashProtection, RequeueMethod, can_requeue_safely
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.queues.counts import fetch_queue_counts, wait_for_requeue
-from brokers.messages.queues.facts import QueueInfo, fetch_queue_info, get_queue_amqp_address
-from brokers.messages.reading.memory_budget import REORDERED
+from brokers.messages.reading.consuming.memory_budget import REORDERED
+from brokers.messages.reading.peek.peeking import AT_DELIVERY_LIMIT
+from brokers.messages.reading.peek.report import PeekedMessage
 from brokers.messages.reading.queue_lock import QueueLock, lock_queue
+from brokers.messages.reading.queues.counts import fetch_queue_counts, wait_for_requeue
+from brokers.messages.reading.queues.facts import QueueInfo, fetch_queue_info, get_queue_amqp_address
+from brokers.messages.reading.queues.planning import CrashProtection, RequeueMethod, can_requeue_safely
 from brokers.messages.reading.read_decision import apply_temporary_policy, decide_from_info, protect_requeue
+from brokers.messages.store.storage import read_delivery_count, store_messages
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.raw_message import RawMessage

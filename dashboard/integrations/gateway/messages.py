@@ -8,7 +8,7 @@ from typing import Any
 
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.files.formats import BINARY_PREFIX
-from brokers.messages.peek.report import PeekedMessage, PeekReport
+from brokers.messages.reading.peek.report import PeekedMessage, PeekReport
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 

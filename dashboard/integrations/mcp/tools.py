@@ -17,11 +17,11 @@ from django.utils.html import strip_tags
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_url
 from brokers.core.units.plurals import pluralize
-from brokers.messages.archive import archiving
 from brokers.messages.content.reading import load_content_reader
-from brokers.messages.peek.descriptions import describe_peek
-from brokers.messages.peek.filtering import PeekFilter
-from brokers.messages.peek.planning import PeekMethod, PeekPlan, needs_policy_consent
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.reading.peek.filtering import PeekFilter
+from brokers.messages.reading.queues.descriptions import describe_peek
+from brokers.messages.reading.queues.planning import PeekMethod, PeekPlan, needs_policy_consent
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.exits.failure_state import FailureState

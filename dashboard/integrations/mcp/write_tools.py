@@ -13,9 +13,9 @@ from django.urls import reverse
 
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
-from brokers.messages.queues.unacked import describe_unacked_messages
-from brokers.messages.replay.preview.dry_run_report import DryRun
-from brokers.messages.replay.spec import MessageSelection
+from brokers.messages.ledger.spec import MessageSelection
+from brokers.messages.reading.queues.unacked import describe_unacked_messages
+from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker

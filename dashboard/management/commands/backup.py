@@ -13,7 +13,7 @@ from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs.periodic import backup_results
 from brokers.jobs.periodic.models import BackupResult
 from brokers.jobs.periodic.parts import describe_error
-from brokers.messages.archive.segments import read_intact_segment
+from brokers.messages.store.segments import read_intact_segment
 from dashboard.core.config.keys.fingerprints import describe_keys
 from dashboard.install.backup.backup_writer import BackupOutcome, write_backup_file, write_backup_stream
 from dashboard.install.backup.command_output import convert_to_command_error, format_row_counts

@@ -11,19 +11,19 @@ from itertools import chain
 from django.core.management.base import CommandError
 
 from brokers.core.text_encoding import FileError
-from brokers.messages.archive.safety_copies import describe_new_copies, get_queue_copies
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.reading import Content, iter_with_reader
 from brokers.messages.errors import MaskedExportError
 from brokers.messages.files.export import to_peeked_message
 from brokers.messages.files.spool import Spool
-from brokers.messages.peek.planning import PeekMethod
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.peek.streams import InvalidOffsetError, parse_stream_offset
-from brokers.messages.publishing.publisher import PublishStatus
-from brokers.messages.queues.amqp10_use import describe_amqp10_loss
-from brokers.messages.reading.memory_budget import REORDERED
+from brokers.messages.reading.consuming.memory_budget import REORDERED
+from brokers.messages.reading.peek.report import PeekedMessage
+from brokers.messages.reading.peek.streams import InvalidOffsetError, parse_stream_offset
+from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
+from brokers.messages.reading.queues.planning import PeekMethod
 from brokers.messages.reading.read_decision import PeekRefusedError
+from brokers.messages.sending.publishing.publisher import PublishStatus
+from brokers.messages.store.safety_copies import describe_new_copies, get_queue_copies
 from brokers.messages.tap.firehose import TapTarget
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json

@@ -10,10 +10,10 @@ from django.core.management.base import CommandError
 from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay.replay_outcome import get_replay_result
-from brokers.messages.replay.result_warnings import build_script_counts
-from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.replay.state import load_state
+from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.ledger.state import load_state
+from brokers.messages.sending.watch.replay_outcome import get_replay_result
+from brokers.messages.sending.watch.result_warnings import build_script_counts
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token

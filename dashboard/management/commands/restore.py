@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from brokers.messages.archive.expiry import RESTORE_GRACE_DAYS
+from brokers.messages.store.expiry import RESTORE_GRACE_DAYS
 from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement
 from dashboard.install.backup.restore import restore_backup_from_file, restore_backup_from_stream
 from dashboard.management.arguments import RESTORE_FLAGS

@@ -6,11 +6,12 @@ from django.db.models import Count, Max, Q, QuerySet, Sum
 
 from brokers.core.large_tables import match_unindexed
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive import archiving, safety_copies, storage
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import MessageSelection, ScanSelectionReference, Spec, Target
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
-from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
-from brokers.messages.undo.availability import DELETE_WITHOUT_UNDO, UndoOffer, check_undo
-from brokers.messages.undo.eviction import UndoSpace
+from brokers.messages.sending.undo.availability import DELETE_WITHOUT_UNDO, UndoOffer, check_undo
+from brokers.messages.sending.undo.eviction import UndoSpace
+from brokers.messages.store import safety_copies, storage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission

@@ -10,12 +10,12 @@ from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun, format_message_count
 from brokers.jobs.models import Job
 from brokers.jobs.services import BusyError
-from brokers.messages.archive.space import count_messages_by_queue
-from brokers.messages.auto_scans.collected import get_collected_queues, is_collected, load_collected_counts
-from brokers.messages.auto_scans.collecting.schedule import start_collecting
-from brokers.messages.auto_scans.give_way import suspend_collecting
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
-from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK, NO_OBSTACLE, ReasonCode
+from brokers.messages.follow.collecting.schedule import start_collecting
+from brokers.messages.follow.safety import DELIVERY_COUNT_RISK, NO_OBSTACLE, ReasonCode
+from brokers.messages.followed.collected import get_collected_queues, is_collected, load_collected_counts
+from brokers.messages.followed.give_way import suspend_collecting
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue, FollowMode
+from brokers.messages.store.space import count_messages_by_queue
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act

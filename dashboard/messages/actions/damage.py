@@ -3,8 +3,8 @@
 from django.db.models import QuerySet, Sum
 
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive.damage import delete_damaged_segments, get_damaged_segments
 from brokers.messages.models import ArchiveSegment
+from brokers.messages.store.damage import delete_damaged_segments, get_damaged_segments
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import require_permission

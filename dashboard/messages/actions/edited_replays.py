@@ -3,13 +3,13 @@
 import hashlib
 from dataclasses import dataclass, fields, replace
 
+from brokers.messages.content.claims import Address
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
-from brokers.messages.publishing.publisher import PublishStatus, publish_messages
-from brokers.messages.replay.preparing.header_edits import apply_header_edits, iter_header_paths
-from brokers.messages.replay.routing.claims import Address
-from brokers.messages.replay.routing.route_lookup import set_up_route
-from brokers.messages.replay.spec import Edit, MessageSelection, Spec
+from brokers.messages.ledger.spec import Edit, MessageSelection, Spec
+from brokers.messages.sending.preparing.header_edits import apply_header_edits, iter_header_paths
+from brokers.messages.sending.preparing.route_lookup import set_up_route
+from brokers.messages.sending.publishing.publisher import PublishStatus, publish_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage

@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 from brokers.jobs.models import Job
 from brokers.messages.errors import MessagesError
+from brokers.messages.jobs.erase.job_copies import count_copies, erase_copies, list_jobs_to_erase
+from brokers.messages.ledger.spec import parse_replay_spec
 from brokers.messages.models import ArchiveSegment
-from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.undo.erasure import count_copies, erase_copies, list_jobs_to_erase
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission

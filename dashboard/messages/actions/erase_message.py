@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 from django.db.models import Count
 
+from brokers.messages.index.store import retry_if_rescanned
+from brokers.messages.jobs.erase.message_copies import MessageCopies
 from brokers.messages.models import Place
-from brokers.messages.scans.store import retry_if_rescanned
-from brokers.messages.undo.message_erasure import MessageCopies
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission

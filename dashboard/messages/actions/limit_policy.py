@@ -6,18 +6,18 @@ from typing import Final
 
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
-from brokers.messages.auto_scans.models import AutoScanQueue, CollectedQueue
-from brokers.messages.delivery_limit.permanent_policy import CANNOT_APPLY, LimitPolicyPlan, plan_limit_policy
-from brokers.messages.delivery_limit.policy_verification import (
+from brokers.messages.followed.models import AutoScanQueue, CollectedQueue
+from brokers.messages.models import UnlimitedQueue
+from brokers.messages.reading.delivery_limit.permanent_policy import CANNOT_APPLY, LimitPolicyPlan, plan_limit_policy
+from brokers.messages.reading.delivery_limit.policy_verification import (
     PolicyIgnoredError,
     delete_policy,
     save_policy,
     verify_policy,
 )
-from brokers.messages.models import UnlimitedQueue
-from brokers.messages.queues import facts
-from brokers.messages.queues.counts import fetch_live_counts
 from brokers.messages.reading.queue_lock import QueueBusyError, get_read_progress
+from brokers.messages.reading.queues import facts
+from brokers.messages.reading.queues.counts import fetch_live_counts
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS

@@ -1,6 +1,6 @@
 """Searches scanned messages, and records in the audit log whose messages the user found."""
 
-from brokers.messages.scans.store import retry_if_rescanned
+from brokers.messages.index.store import retry_if_rescanned
 from dashboard.accounts.audit import Actor
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.queries.search import Search

@@ -10,22 +10,22 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive import archiving
-from brokers.messages.archive.consume_loop import ArchiveResult
-from brokers.messages.archive.safety_copies import describe_new_copies
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.files.export import ExportReport
 from brokers.messages.files.export import export_messages as exporting
 from brokers.messages.files.spool import Spool
-from brokers.messages.peek import filtering as scanning
-from brokers.messages.peek.peeking import peek_queue as run_peek
-from brokers.messages.peek.planning import PeekPlan, QueueProperties
-from brokers.messages.peek.report import PeekReport
-from brokers.messages.peek.streams import Start
-from brokers.messages.publishing import publisher as publishing
-from brokers.messages.publishing.publisher import PublishOutcome, PublishStatus
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.archive.consume_loop import ArchiveResult
+from brokers.messages.reading.peek import filtering as scanning
+from brokers.messages.reading.peek.peeking import peek_queue as run_peek
+from brokers.messages.reading.peek.report import PeekReport
+from brokers.messages.reading.peek.streams import Start
 from brokers.messages.reading.queue_lock import QueueBusyError
+from brokers.messages.reading.queues.planning import PeekPlan, QueueProperties
 from brokers.messages.reading.read_decision import PeekRefusedError, plan_peek
+from brokers.messages.sending.publishing import publisher as publishing
+from brokers.messages.sending.publishing.publisher import PublishOutcome, PublishStatus
+from brokers.messages.store.safety_copies import describe_new_copies
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

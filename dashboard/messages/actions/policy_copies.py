@@ -10,22 +10,22 @@ from typing import Any, Final
 import msgspec
 
 from brokers.core import clock
-from brokers.messages.delivery_limit.permanent_policy import (
+from brokers.messages.models import LimitProblem, UnlimitedQueue
+from brokers.messages.reading.delivery_limit.permanent_policy import (
     describe_copy,
     describe_outdated_copy,
     find_conflict,
     find_source,
 )
-from brokers.messages.delivery_limit.policy_verification import (
+from brokers.messages.reading.delivery_limit.policy_verification import (
     PolicyIgnoredError,
     delete_policy,
     replace_policy,
     save_policy,
 )
-from brokers.messages.models import LimitProblem, UnlimitedQueue
-from brokers.messages.peek.planning import STOPPED_STATES
-from brokers.messages.queues import facts
 from brokers.messages.reading.queue_lock import LEASE_MS, lock_idle_queue
+from brokers.messages.reading.queues import facts
+from brokers.messages.reading.queues.planning import STOPPED_STATES
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management.structs import Policy, Queue
 from brokers.rabbitmq.policies.copies import (

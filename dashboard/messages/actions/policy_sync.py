@@ -12,22 +12,20 @@ from typing import Final
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.jobs.periodic.parts import record_failure, record_skip
-from brokers.messages.auto_scans.collected import is_collected
-from brokers.messages.auto_scans.collecting.checks import has_delivery_limit
-from brokers.messages.auto_scans.models import AutoScanQueue
-from brokers.messages.delivery_limit.policy_verification import (
-    delete_policy,
-)
+from brokers.messages.follow.collecting.checks import has_delivery_limit
+from brokers.messages.followed.collected import is_collected
+from brokers.messages.followed.models import AutoScanQueue
 from brokers.messages.models import LimitProblem, UnlimitedQueue
-from brokers.messages.peek.planning import STOPPED_STATES
-from brokers.messages.queues import facts
-from brokers.messages.queues.counts import fetch_queue_counts
-from brokers.messages.queues.unacked import STATS_LAG_S
+from brokers.messages.reading.delivery_limit.policy_verification import delete_policy
 from brokers.messages.reading.queue_lock import LEASE_MS, QueueBusyError, lock_idle_queue
+from brokers.messages.reading.queues import facts
+from brokers.messages.reading.queues.counts import fetch_queue_counts
+from brokers.messages.reading.queues.planning import STOPPED_STATES
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import NotFoundError, ResponseError, UnreachableError
+from brokers.rabbitmq.management.statistics_lag import STATS_LAG_S
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies.copies import (
     is_permanent_policy,

@@ -10,9 +10,9 @@ from brokers.core.text_encoding import FileError
 from brokers.messages.files.outcome import FileOutcome
 from brokers.messages.files.read import FileMessage, read_message_file
 from brokers.messages.files.spool import Spool
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.publishing.property_checks import check_message
-from brokers.messages.publishing.publisher import PublishOutcome, check_publish_target
+from brokers.messages.reading.peek.report import PeekedMessage
+from brokers.messages.sending.publishing.property_checks import check_message
+from brokers.messages.sending.publishing.publisher import PublishOutcome, check_publish_target
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor

@@ -19,7 +19,7 @@ from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.jobs.uploads import iter_upload_parts, store_upload
 from brokers.messages.files.outcome import FileOutcome
 from brokers.messages.files.read import FileMessage
-from brokers.messages.publishing.publisher import PublishStatus, publish_messages
+from brokers.messages.sending.publishing.publisher import PublishStatus, publish_messages
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

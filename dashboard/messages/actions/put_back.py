@@ -8,17 +8,17 @@ from django.db.models import QuerySet
 
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import Job
-from brokers.messages.archive.archiving import get_archived_messages
-from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.followed.collected import is_collected
+from brokers.messages.index.attempts import count_returned_originals
+from brokers.messages.jobs.archive.archiving import get_archived_messages
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.attachment import Attachment
+from brokers.messages.ledger.replay_job import start_replay
+from brokers.messages.ledger.spec import DEFAULT_BACKLOG, Spec, Target, parse_replay_spec
+from brokers.messages.ledger.state import load_state
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.preview.dry_run_report import DAMAGED
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.replay_job import start_replay
-from brokers.messages.replay.spec import DEFAULT_BACKLOG, Spec, Target, parse_replay_spec
-from brokers.messages.replay.state import load_state
-from brokers.messages.undo.attempts import count_returned_originals
-from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.messages.sending.preparing.dry_run_report import DAMAGED
+from brokers.messages.store.undo_copies import summarize_undo_copies
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Permission

@@ -6,7 +6,7 @@ Each entry point calls `authorize_replay` once, before it reads from a broker. T
 from dataclasses import dataclass
 from typing import Literal
 
-from brokers.messages.replay.replay_job import describe_target
+from brokers.messages.ledger.replay_job import describe_target
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, record_refusal
 from dashboard.accounts.guards import PermissionTarget, RefusedError, require_permission

@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
-from brokers.messages.replay.routing.choices import RETRIES, build_listener_subject, load_choice, save_choice
-from brokers.messages.replay.state import load_state
-from brokers.messages.undo.answers import release_answered_copies
+from brokers.messages.ledger.state import load_state
+from brokers.messages.sending.routing.choices import RETRIES, build_listener_subject, load_choice, save_choice
+from brokers.messages.sending.undo.answers import release_answered_copies
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act

@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from brokers.jobs.models import Job
-from brokers.messages.replay.preview.dry_run_report import DryRun
-from brokers.messages.replay.preview.target_warnings import ASKED_AT_MOST, describe_overflows, find_dropping_limits
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.undo.availability import UndoOffer, forecast_undo_space
+from brokers.messages.jobs.preview.target_warnings import ASKED_AT_MOST, describe_overflows, find_dropping_limits
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.sending.preparing.dry_run_report import DryRun
+from brokers.messages.sending.undo.availability import UndoOffer, forecast_undo_space
 from brokers.rabbitmq.errors import ForbiddenError
 from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology

@@ -10,8 +10,8 @@ from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.errors import ReplayError
-from brokers.messages.replay.recovery.doubt_decisions import start_job_for_unconfirmed_messages
-from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.ledger.doubt_decisions import start_job_for_unconfirmed_messages
+from brokers.messages.ledger.spec import parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act, record_refusal
 from dashboard.accounts.guards import RefusedError

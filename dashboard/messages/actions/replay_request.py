@@ -6,13 +6,12 @@ from dataclasses import dataclass, field, replace
 from typing import Final, Literal
 
 from brokers.jobs.models import Job
-from brokers.messages.archive.archiving import get_archived_messages
-from brokers.messages.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.content.models import MAX_HEADER_PATH
-from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.preparing.header_edits import REQUIRED_HEADERS
-from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
-from brokers.messages.replay.spec import (
+from brokers.messages.followed.give_way import suspend_auto_scans
+from brokers.messages.jobs.archive.archiving import get_archived_messages
+from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
+from brokers.messages.ledger.attachment import Attachment
+from brokers.messages.ledger.spec import (
     DEFAULT_BACKLOG,
     HOLD_AFTER,
     HOLD_NONE,
@@ -23,7 +22,8 @@ from brokers.messages.replay.spec import (
     Spec,
     Target,
 )
-from brokers.messages.undo.availability import UndoOffer, check_undo
+from brokers.messages.sending.preparing.header_edits import REQUIRED_HEADERS
+from brokers.messages.sending.undo.availability import UndoOffer, check_undo
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 from brokers.registry.connections import get_amqp_address

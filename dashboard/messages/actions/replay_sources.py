@@ -12,15 +12,15 @@ import numpy as np
 from django.http import QueryDict
 
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.index.archive_index.reading import count_damaged_messages
+from brokers.messages.index.segments import iter_messages
+from brokers.messages.index.selection import SelectedMessages, Selection
+from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages
+from brokers.messages.jobs.preview.dry_run import forecast_replay_without_reading
+from brokers.messages.jobs.sources.queue_source import describe_replay_refusal
 from brokers.messages.reading.read_decision import decide_read
-from brokers.messages.replay.preparing.selection_filter import ReplayFilter
-from brokers.messages.replay.preview.dry_run import forecast_replay_without_reading
-from brokers.messages.replay.preview.dry_run_report import DryRun
-from brokers.messages.replay.sources.queue_source import describe_replay_refusal
-from brokers.messages.scans.archive_index.reading import count_damaged_messages
-from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import SelectedMessages, Selection
-from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages
+from brokers.messages.sending.preparing.dry_run_report import DryRun
+from brokers.messages.sending.preparing.selection_filter import ReplayFilter
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError

@@ -11,25 +11,25 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs.models import Job
-from brokers.messages.archive.archiving import get_archived_messages
-from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.archive.notes import get_duplicate_warning
-from brokers.messages.archive.storage import iter_loaded_messages
 from brokers.messages.errors import ArchiveUnreadableError, ReplayError
-from brokers.messages.reading.queue_lock import QueueBusyError
-from brokers.messages.reading.read_decision import PeekRefusedError
-from brokers.messages.replay.preview.dry_run import (
+from brokers.messages.jobs.archive.archiving import get_archived_messages
+from brokers.messages.jobs.preview.dry_run import (
     EXAMINED_AT_MOST,
     SEARCHED_AT_MOST,
     dry_run_replay,
     forecast_replay_from_scan,
     forecast_replay_of_messages,
 )
-from brokers.messages.replay.preview.dry_run_report import DAMAGED, DryRun, HeldBackCount
-from brokers.messages.replay.replay_job import find_conflicting_job, start_replay
-from brokers.messages.replay.sources.archive_source import row_to_delivery
-from brokers.messages.undo.copies import count_damaged_copies
-from brokers.messages.undo.source import iter_source_messages
+from brokers.messages.jobs.sources.archive_source import row_to_delivery
+from brokers.messages.jobs.sources.undo_source import iter_source_messages
+from brokers.messages.ledger.replay_job import find_conflicting_job, start_replay
+from brokers.messages.reading.queue_lock import QueueBusyError
+from brokers.messages.reading.read_decision import PeekRefusedError
+from brokers.messages.sending.preparing.dry_run_report import DAMAGED, DryRun, HeldBackCount
+from brokers.messages.store.damage import get_damaged_segments
+from brokers.messages.store.notes import get_duplicate_warning
+from brokers.messages.store.storage import iter_loaded_messages
+from brokers.messages.store.undo_copies import count_damaged_copies
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.models import AuditEntry

@@ -5,9 +5,9 @@ from django.db.models import Max
 from brokers.core import clock
 from brokers.core.text.formats import format_duration
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive.expiry import set_ttl
-from brokers.messages.auto_scans.collecting.retention import get_messages_outliving
-from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.follow.collecting.retention import get_messages_outliving
+from brokers.messages.followed.models import CollectedQueue
+from brokers.messages.store.expiry import set_ttl
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
 from dashboard.common.confirmations.contract import Consent, require_confirmation

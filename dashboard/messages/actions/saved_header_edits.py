@@ -4,7 +4,7 @@ from contextlib import AbstractContextManager
 from typing import cast
 
 from brokers.messages.content.models import SavedHeaderEdit
-from brokers.messages.replay.spec import HeaderAction
+from brokers.messages.ledger.spec import HeaderAction
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, AuditedAction, act
 from dashboard.accounts.rights import Permission

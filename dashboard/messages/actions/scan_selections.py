@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
+from brokers.messages.index.selection import SelectedMessages
+from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
+from brokers.messages.ledger.spec import MessageSelection, ScanSelectionReference
 from brokers.messages.models import Scan
-from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
-from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference
-from brokers.messages.scans.selection import SelectedMessages
 from dashboard.messages.actions.replay_request import ReplayRequest
 
 _GROUPS_KEPT = 20

@@ -11,10 +11,10 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.jobs.models import LIVE
 from brokers.jobs.services import BusyError, JobEndedError, cancel_job
+from brokers.messages.index.archive import find_archive, update_archive_scan
+from brokers.messages.index.archive_index.changes import mark_archive_changed
+from brokers.messages.jobs.peek import job as scanning
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
-from brokers.messages.scans import job as scanning
-from brokers.messages.scans.archive import find_archive, update_archive_scan
-from brokers.messages.scans.archive_index.changes import mark_archive_changed
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionOutcome, Actor, AuditedAction, act
 from dashboard.accounts.models import AuditEntry

@@ -12,19 +12,19 @@ from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun, format_message_count
 from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.periodic.parts import record_failure
-from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.archive.expiry import (
+from brokers.messages.errors import ArchiveUnreadableError
+from brokers.messages.follow.collecting.retention import verify_ttl
+from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.models import EXPIRY, ArchivedMessage, Place
+from brokers.messages.store.contents import erase_messages
+from brokers.messages.store.damage import get_damaged_segments
+from brokers.messages.store.expiry import (
     RESTORE_GRACE_DAYS,
     get_messages_older_than,
     get_messages_past_ttl,
     list_unreadable_keys,
 )
-from brokers.messages.archive.space import load_settings, update_settings
-from brokers.messages.auto_scans.collecting.retention import verify_ttl
-from brokers.messages.errors import ArchiveUnreadableError
-from brokers.messages.models import EXPIRY, ArchivedMessage, Place
-from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.store.space import load_settings, update_settings
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act, get_startup_actor

@@ -7,11 +7,11 @@ from brokers.core import clock
 from brokers.core.disk_full import is_disk_full
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.jobs.worker import run_job_now
-from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.replay_job import start_replay
-from brokers.messages.replay.spec import Spec
-from brokers.messages.replay.state import load_state
-from brokers.messages.replay.watch.dead_lettered_again import describe_replay_result
+from brokers.messages.ledger.attachment import Attachment
+from brokers.messages.ledger.dead_lettered_again import describe_replay_result
+from brokers.messages.ledger.replay_job import start_replay
+from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.state import load_state
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.messages.queries.replays.visible_replays import load_replays

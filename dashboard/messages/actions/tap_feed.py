@@ -13,8 +13,8 @@ from brokers.core import clock
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.reading import Content, ContentReader
-from brokers.messages.scans.extract import extract_index_entry
-from brokers.messages.scans.query import match_entries
+from brokers.messages.index.extract import extract_index_entry
+from brokers.messages.index.query import match_entries
 from brokers.messages.tap.buffer import TappedMessage
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import NONE

@@ -10,8 +10,8 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.alerts.rules.document_fields import Exclude, Include
-from brokers.messages.auto_scans.models import AutoScanRule
-from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK
+from brokers.messages.follow.safety import DELIVERY_COUNT_RISK
+from brokers.messages.followed.models import AutoScanRule
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights

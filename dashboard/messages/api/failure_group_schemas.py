@@ -5,9 +5,9 @@ from typing import Any, Literal
 from ninja import Schema
 from pydantic import Field
 
+from brokers.messages.index.selection import Selection
+from brokers.messages.index.store import MAX_MESSAGES, get_scan_id
 from brokers.messages.models import MAX_NOTE, GroupState, Scan
-from brokers.messages.scans.selection import Selection
-from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.quantities import Count
 from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp

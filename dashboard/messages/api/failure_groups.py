@@ -13,20 +13,20 @@ from ninja import Query, Router, Status
 from pydantic import Field
 
 from brokers.core import clock
-from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.errors import MaskedExportError
+from brokers.messages.index.export import ScanExport
+from brokers.messages.index.segments import iter_messages
+from brokers.messages.index.selection import select_messages
+from brokers.messages.index.store import ScanUnavailableError, StoredMessage, find_latest_scan
+from brokers.messages.index.values import ValueCounts
+from brokers.messages.index.variants import count_variants
+from brokers.messages.jobs.archive.archiving import get_archived_messages
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import FailureGroup, Scan
-from brokers.messages.peek.descriptions import describe_peek
-from brokers.messages.peek.planning import CrashProtection
+from brokers.messages.reading.queues.descriptions import describe_peek
+from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.messages.reading.read_decision import is_raised_limit_allowed
-from brokers.messages.scans.export import ScanExport
-from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import select_messages
-from brokers.messages.scans.store import ScanUnavailableError, StoredMessage, find_latest_scan
-from brokers.messages.scans.values import ValueCounts
-from brokers.messages.scans.variants import count_variants
 from brokers.polling.stored_capabilities import load_capabilities
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage

@@ -6,8 +6,8 @@ import msgspec
 from django.http import HttpRequest, StreamingHttpResponse
 
 from brokers.messages.errors import MaskedExportError
-from brokers.messages.scans.export import ScanExport
-from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.index.export import ScanExport
+from brokers.messages.index.store import ScanUnavailableError
 from dashboard.accounts.api.streaming import BrokenOffError, build_download_response
 from dashboard.accounts.audit import Actor
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader

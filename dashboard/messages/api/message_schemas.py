@@ -11,10 +11,10 @@ from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.files.export import to_peeked_message
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.peek.descriptions import describe_peek
-from brokers.messages.peek.planning import PeekPlan, QueueProperties, needs_policy_consent
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.reading.queue_lock import LeftoverGuard
+from brokers.messages.reading.lock_cleanup import LeftoverGuard
+from brokers.messages.reading.peek.report import PeekedMessage
+from brokers.messages.reading.queues.descriptions import describe_peek
+from brokers.messages.reading.queues.planning import PeekPlan, QueueProperties, needs_policy_consent
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.core.api.quantities import Count

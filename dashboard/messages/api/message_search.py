@@ -6,7 +6,7 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers.messages.scans.store import get_scan_id, retry_if_rescanned
+from brokers.messages.index.store import get_scan_id, retry_if_rescanned
 from dashboard.accounts.api.auth import get_api_actor
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404

@@ -8,17 +8,17 @@ from typing import Any
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router
 
-from brokers.messages.archive import archiving
-from brokers.messages.archive.storage import iter_loaded_messages
 from brokers.messages.content.reading import load_content_reader, validate_message_is_unmasked
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.peek.streams import InvalidOffsetError, parse_stream_offset
-from brokers.messages.publishing.publisher import PublishOutcome as Told
-from brokers.messages.publishing.publisher import PublishStatus
-from brokers.messages.queues.amqp10_use import describe_amqp10_loss
-from brokers.messages.reading.queue_lock import find_leftover_temporary_policy
+from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
+from brokers.messages.reading.peek.streams import InvalidOffsetError, parse_stream_offset
+from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.reading.read_decision import PeekRefusedError
-from brokers.messages.undo.availability import UndoOffer
+from brokers.messages.sending.publishing.publisher import PublishOutcome as Told
+from brokers.messages.sending.publishing.publisher import PublishStatus
+from brokers.messages.sending.undo.availability import UndoOffer
+from brokers.messages.store.storage import iter_loaded_messages
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
 from brokers.rabbitmq.errors import NotFoundError

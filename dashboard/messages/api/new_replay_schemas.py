@@ -5,8 +5,8 @@ from typing import Annotated
 from ninja import Schema
 from pydantic import Field
 
-from brokers.messages.replay.preview.changes import Action, Part
-from brokers.messages.replay.spec import FAILURE_PERCENT
+from brokers.messages.ledger.spec import FAILURE_PERCENT
+from brokers.messages.sending.preparing.changes import Action, Part
 from dashboard.accounts.api.broker_names import SentBrokerId
 from dashboard.common.confirmations.api import Confirmable
 from dashboard.core.api.quantities import Count, accept_text

@@ -6,10 +6,10 @@ from django.http import HttpRequest
 from ninja import Router, Schema
 from pydantic import Field
 
-from brokers.messages.delivery_limit.permanent_policy import LimitPolicyPlan, LimitPolicyState
-from brokers.messages.reading.queue_lock import find_leftover_temporary_policy
-from brokers.messages.scans.reach import plan_scan
-from brokers.messages.scans.store import MAX_MESSAGES
+from brokers.messages.index.store import MAX_MESSAGES
+from brokers.messages.reading.delivery_limit.permanent_policy import LimitPolicyPlan, LimitPolicyState
+from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
+from brokers.messages.reading.peek.reach import plan_scan
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission

@@ -6,9 +6,9 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.jobs.models import JobState
-from brokers.messages.replay.recovery.doubt_log import Cause, TargetSearchResult
-from brokers.messages.replay.replay_outcome import Outcome
-from brokers.messages.replay.result_warnings import build_script_counts
+from brokers.messages.ledger.doubt_log import Cause, TargetSearchResult
+from brokers.messages.sending.watch.replay_outcome import Outcome
+from brokers.messages.sending.watch.result_warnings import build_script_counts
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.common.confirmations.api import Confirmable
 from dashboard.core.api.schemas import Moment, Number, PageQuery, StrictSchema, Text, format_timestamp

@@ -13,12 +13,12 @@ from ninja import Query, Router, Status
 
 from brokers.core.units.quantities import find_decimal_warning
 from brokers.jobs.services import JobError
-from brokers.messages.queues.amqp10_use import describe_amqp10_loss
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.spec import MessageSelection
-from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.selection import Selection, select_messages
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import MessageSelection
+from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import build_download_response

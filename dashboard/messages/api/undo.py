@@ -7,8 +7,8 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.jobs.services import JobError
-from brokers.messages.undo.copies import count_dropped_copies, summarize_undo_copies
-from brokers.messages.undo.erasure import list_follow_up_jobs
+from brokers.messages.jobs.erase.job_copies import list_follow_up_jobs
+from brokers.messages.store.undo_copies import count_dropped_copies, summarize_undo_copies
 from dashboard.accounts.api.auth import get_api_actor
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.core.api.errors import ProblemError

@@ -5,8 +5,8 @@ from typing import Annotated, Any
 import msgspec
 from django import forms
 
-from brokers.messages.auto_scans.models import FollowMode
-from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK
+from brokers.messages.follow.safety import DELIVERY_COUNT_RISK
+from brokers.messages.followed.models import FollowMode
 from brokers.registry.models import Broker
 from dashboard.common.queues.selection_form import PatternList, SelectionForm
 from dashboard.core.forms.fields import Checkbox, Choice, Name

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.reading import MASK, Content
-from brokers.messages.replay.preparing.outgoing import DROPPED_HEADERS, PUBLISH_ID, REPLAY_KEY
+from brokers.messages.content.replay_headers import DROPPED_HEADERS, PUBLISH_ID, REPLAY_KEY
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
 from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage

@@ -12,7 +12,7 @@ from django.utils import timezone
 from brokers.core.text_encoding import FileError, parse_json
 from brokers.core.units.quantities import parse_whole_quantity
 from brokers.core.units.times import parse_time_ms
-from brokers.messages.publishing.property_checks import PublishRules, check_properties
+from brokers.messages.sending.publishing.property_checks import PublishRules, check_properties
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import table_from_json, table_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties

@@ -9,7 +9,7 @@ from django import forms
 from django.http import QueryDict
 
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.messages.replay.spec import FAILURE_PERCENT, HeaderAction, MessageSelection, RetryAnswer
+from brokers.messages.ledger.spec import FAILURE_PERCENT, HeaderAction, MessageSelection, RetryAnswer
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.forms.base import Form

@@ -8,8 +8,8 @@ from django.db.models import Q
 from brokers.core import clock
 from brokers.core.large_tables import Unindexed, match_unindexed
 from brokers.jobs.models import Job, JobState
-from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.replay.spec import REPLAY
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.ledger.spec import REPLAY
 from dashboard.common.metrics.facts import VisibleBrokerState
 
 # RabbitMQ's statistics can be this much older than the poll that reads them.

@@ -13,13 +13,13 @@ from django.urls import reverse
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.models import Job
-from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.archive.safety_copies import get_safety_copies
-from brokers.messages.archive.space import load_settings
-from brokers.messages.archive.storage import get_stored_messages
+from brokers.messages.index.store import get_usable_scans
+from brokers.messages.ledger.spec import parse_replay_spec
 from brokers.messages.models import ArchiveSegment, ReplayEdit
-from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.scans.store import get_usable_scans
+from brokers.messages.store.damage import get_damaged_segments
+from brokers.messages.store.safety_copies import get_safety_copies
+from brokers.messages.store.space import load_settings
+from brokers.messages.store.storage import get_stored_messages
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.archive import get_archive_url

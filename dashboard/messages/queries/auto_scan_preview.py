@@ -8,19 +8,19 @@ from typing import Final
 
 from brokers.core import clock
 from brokers.core.text.formats import format_duration
-from brokers.messages.auto_scans import safety
-from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.collecting import checks, monitor, retention
-from brokers.messages.auto_scans.collecting.other_readers import Readers, find_readers
-from brokers.messages.auto_scans.collecting.session import Session
-from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
-from brokers.messages.auto_scans.read import predict_memory_obstacle
-from brokers.messages.auto_scans.safety import Obstacle
-from brokers.messages.auto_scans.status import PAUSED
-from brokers.messages.delivery_limit.permanent_policy import CANNOT_APPLY, plan_limit_policy
-from brokers.messages.queues import facts
-from brokers.messages.queues.amqp10_use import describe_amqp10_loss
+from brokers.messages.follow import safety
+from brokers.messages.follow.collecting import checks, monitor, retention
+from brokers.messages.follow.collecting.other_readers import Readers, find_readers
+from brokers.messages.follow.collecting.session import Session
+from brokers.messages.follow.read import predict_memory_obstacle
+from brokers.messages.follow.safety import Obstacle
+from brokers.messages.follow.status import PAUSED
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.followed.give_way import suspend_auto_scans, suspend_collecting
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue, FollowMode
+from brokers.messages.reading.delivery_limit.permanent_policy import CANNOT_APPLY, plan_limit_policy
+from brokers.messages.reading.queues import facts
+from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError
 from brokers.registry.details import decode_queue_detail

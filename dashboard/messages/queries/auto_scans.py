@@ -7,12 +7,12 @@ from urllib.parse import urlencode
 from django.urls import reverse
 
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.messages.auto_scans.collected import get_collected_queues, load_collected_counts
-from brokers.messages.auto_scans.status import AutoScanStatus, describe_covered_queue
-from brokers.messages.scans.store import get_usable_scans
+from brokers.messages.follow.status import AutoScanStatus, describe_covered_queue
+from brokers.messages.followed.collected import get_collected_queues, load_collected_counts
+from brokers.messages.index.store import get_usable_scans
 from brokers.registry.models import Broker
 
-# What a rule without options does. `auto_scans.read` checks both conditions before every read.
+# What a rule without options does. `follow.read` checks both conditions before every read.
 FOLLOW_TERMS = (
     "Messages stay in RabbitMQ. Warren groups them by cause, and stores encrypted copies until 24 hours after its last "
     "peek. Queues that need a policy, or whose delivery counts would rise, wait for your confirmation."

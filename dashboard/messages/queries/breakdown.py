@@ -5,10 +5,10 @@ from typing import Any, Final
 
 from django.core.paginator import Page, Paginator
 
+from brokers.messages.index.selection import SelectedMessages, Selection
+from brokers.messages.index.values import ValueCounts
+from brokers.messages.index.variants import count_variants
 from brokers.messages.models import Scan
-from brokers.messages.scans.selection import SelectedMessages, Selection
-from brokers.messages.scans.values import ValueCounts
-from brokers.messages.scans.variants import count_variants
 from dashboard.messages.queries.group_page import format_percent
 from dashboard.messages.queries.selected import get_scan_messages_url
 

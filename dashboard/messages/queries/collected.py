@@ -4,10 +4,10 @@ from django.db.models import Exists, OuterRef, QuerySet
 from django.http import QueryDict
 
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive.space import count_messages_by_queue
-from brokers.messages.auto_scans.collected import get_collected_queues, is_collected
+from brokers.messages.followed.collected import get_collected_queues, is_collected
+from brokers.messages.index.store import get_usable_scans
 from brokers.messages.models import Scan, ScanGroup
-from brokers.messages.scans.store import get_usable_scans
+from brokers.messages.store.space import count_messages_by_queue
 from dashboard.messages.queries.selected import read_param
 
 PEEK_ADVICE = "Read them with `warren search`, or with the queue's /scan/messages?archived=true in the API."

@@ -8,8 +8,8 @@ from typing import Final, Literal
 from django.db.models import OuterRef, Subquery
 
 from brokers.core.text.queue_links import get_failure_group_url
+from brokers.messages.index.index import GroupSummary, load_summary
 from brokers.messages.models import GroupEvent, GroupState, Scan, ScanGroup
-from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership, load_owners
 from dashboard.core.cells import SparklinePaths

@@ -13,20 +13,20 @@ from django.http import Http404
 
 from brokers.core.text import formats
 from brokers.core.units.plurals import format_message_count
+from brokers.messages.content.failure_details import FailureDetails
 from brokers.messages.content.reading import ContentReader, load_content_reader
-from brokers.messages.groups.details import FailureDetails
-from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
-from brokers.messages.scans.fields import (
+from brokers.messages.index.fields import (
     FieldSummary,
     FieldValue,
     load_columns,
     select_distinctive_fields,
     summarize_fields,
 )
-from brokers.messages.scans.group_rows import OTHER
-from brokers.messages.scans.index import GroupSummary, Mask, Rows, load_summary
-from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
+from brokers.messages.index.group_rows import OTHER
+from brokers.messages.index.index import GroupSummary, Mask, Rows, load_summary
+from brokers.messages.index.segments import iter_messages
+from brokers.messages.index.selection import SelectedMessages, Selection, select_messages
+from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
 from brokers.registry.models import Broker
 from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
 from dashboard.accounts.guards import require_permission

@@ -6,13 +6,13 @@ from typing import Final
 import msgspec
 
 from brokers.core import clock
-from brokers.messages.delivery_limit.permanent_policy import (
+from brokers.messages.reading.delivery_limit.permanent_policy import (
     build_operator_policy,
     find_conflict,
     find_reason_to_keep_limit,
     format_command,
 )
-from brokers.messages.peek.planning import compute_delivery_limit
+from brokers.messages.reading.queues.planning import compute_delivery_limit
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.management.structs import Policy, Queue

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from brokers.messages.content.reading import Content, load_content_reader
-from brokers.messages.peek.filtering import PeekFilter, Scan
-from brokers.messages.peek.report import PeekedMessage
+from brokers.messages.reading.peek.filtering import PeekFilter, Scan
+from brokers.messages.reading.peek.report import PeekedMessage
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields
 from dashboard.messages.queries.message_view import MessageEvent, MessageView, build_message_view
 

@@ -4,10 +4,14 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from brokers.core.units.counts import parse_whole_count
-from brokers.messages.peek.descriptions import describe_peek, is_peek_harmless
-from brokers.messages.peek.planning import PeekMethod, PeekPlan, QueueProperties
-from brokers.messages.queues.unacked import HOW_TO_FREE, count_messages_held_by_consumers, describe_unacked_messages
-from brokers.messages.scans.reach import plan_scan
+from brokers.messages.reading.peek.reach import plan_scan
+from brokers.messages.reading.queues.descriptions import describe_peek, is_peek_harmless
+from brokers.messages.reading.queues.planning import PeekMethod, PeekPlan, QueueProperties
+from brokers.messages.reading.queues.unacked import (
+    HOW_TO_FREE,
+    count_messages_held_by_consumers,
+    describe_unacked_messages,
+)
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 

@@ -7,11 +7,11 @@ from django.db.models import Q
 
 from brokers.core.large_tables import match_unindexed
 from brokers.jobs.models import Job
+from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
+from brokers.messages.ledger.watch_state import MAX_WATCH_MS, load_watch
 from brokers.messages.models import Scan
-from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.replay_outcome import Outcome, ReplayResult, get_replay_result
-from brokers.messages.replay.spec import REPLAY, parse_replay_spec
-from brokers.messages.replay.watch.state import MAX_WATCH_MS, load_watch
+from brokers.messages.sending.watch.replay_outcome import Outcome, ReplayResult, get_replay_result
 
 _SHOWN = 3
 

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from django.db.models import QuerySet
 
-from brokers.messages.archive.contents import read_content
-from brokers.messages.archive.storage import iter_loaded_messages
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.store.contents import read_content
+from brokers.messages.store.storage import iter_loaded_messages
 from dashboard.messages.queries.message_view import MessageEvent, MessageView, build_message_view
 from dashboard.messages.queries.scan_status import datetime_from_ms
 

@@ -5,15 +5,15 @@ from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, urlencode
 
 from brokers.core.text import formats
-from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import Content, ContentReader
+from brokers.messages.content.replay_headers import read_replay_id
+from brokers.messages.followed.collected import is_collected
+from brokers.messages.index.index import Rows, ScanIndex
+from brokers.messages.index.segments import iter_messages
+from brokers.messages.index.selection import Selection
+from brokers.messages.index.store import StoredMessage
 from brokers.messages.models import ArchivedMessage, Scan
-from brokers.messages.replay.watch.dead_lettered_again import read_replay_id
-from brokers.messages.scans.index import Rows, ScanIndex
-from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import Selection
-from brokers.messages.scans.store import StoredMessage
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import BrokerObject

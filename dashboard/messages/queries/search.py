@@ -12,19 +12,19 @@ import numpy as np
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.jobs.models import Job
 from brokers.messages.content.bodies import format_body
+from brokers.messages.content.grouping import build_failure_group
 from brokers.messages.content.reading import Content, load_content_reader
-from brokers.messages.groups.grouping import build_failure_group
+from brokers.messages.index.extract import ERROR, summarize_group
+from brokers.messages.index.index import load_index
+from brokers.messages.index.query import match_query
+from brokers.messages.index.records import RemovalKind
+from brokers.messages.index.segments import iter_messages
+from brokers.messages.index.selection import Selection
+from brokers.messages.index.stories import Matches, Step, Stories
+from brokers.messages.index.values import load_row_fields, split_words
+from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.models import ArchivedMessage, Scan
-from brokers.messages.replay.replay_outcome import get_replay_result
-from brokers.messages.replay.spec import REPLAY, parse_replay_spec
-from brokers.messages.scans.extract import ERROR, summarize_group
-from brokers.messages.scans.index import load_index
-from brokers.messages.scans.query import match_query
-from brokers.messages.scans.records import RemovalKind
-from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import Selection
-from brokers.messages.scans.stories import Matches, Step, Stories
-from brokers.messages.scans.values import load_row_fields, split_words
+from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from dashboard.messages.queries.scan_status import datetime_from_ms

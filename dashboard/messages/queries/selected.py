@@ -12,12 +12,12 @@ from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_place_query, get_failure_group_url
+from brokers.messages.index.index import load_summary
+from brokers.messages.index.selection import SelectedMessages, Selection, select_messages
+from brokers.messages.index.store import ScanUnavailableError, find_latest_scan, get_scan_id, retry_if_rescanned
+from brokers.messages.index.variants import count_variants
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import GroupEvent, Scan
-from brokers.messages.scans.index import load_summary
-from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, get_scan_id, retry_if_rescanned
-from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, Rights

@@ -4,10 +4,10 @@ from dataclasses import dataclass
 
 from django.db.models import Sum
 
-from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.archive.expiry import list_unreadable_keys
-from brokers.messages.archive.space import Space, load_settings, measure_archive_space, measure_undo_space
 from brokers.messages.models import ArchiveSegment, ArchiveSettings
+from brokers.messages.store.damage import get_damaged_segments
+from brokers.messages.store.expiry import list_unreadable_keys
+from brokers.messages.store.space import Space, load_settings, measure_archive_space, measure_undo_space
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,11 +5,11 @@ from functools import cached_property
 from typing import Final
 
 from brokers.core import clock
-from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.index.archive import Archive, list_archives, update_archive_scan
+from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
+from brokers.messages.jobs.peek.job import ScanOutdatedError, refresh_scan
 from brokers.messages.models import Scan
-from brokers.messages.scans.archive import Archive, list_archives, update_archive_scan
-from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.collected import get_current_scans
 

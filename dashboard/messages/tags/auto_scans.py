@@ -5,7 +5,7 @@ from typing import Any
 from django import template
 
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.messages.auto_scans.status import get_auto_scan_status
+from brokers.messages.follow.status import get_auto_scan_status
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import get_request_rights
 from dashboard.messages.queries.auto_scans import build_follow_url

@@ -2,7 +2,7 @@
 
 from django.http import HttpRequest
 
-from brokers.messages.queues.amqp10_use import has_amqp10_clients
+from brokers.messages.reading.queues.amqp10_use import has_amqp10_clients
 from dashboard.accounts.audit import ActionRefusedError
 
 

@@ -14,13 +14,13 @@ from django.views.decorators.http import require_http_methods, require_safe
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
-from brokers.messages.archive.contents import read_content
-from brokers.messages.archive.notes import count_restored_messages
-from brokers.messages.archive.storage import get_messages_with_content
 from brokers.messages.content.reading import load_content_reader
-from brokers.messages.queues.amqp10_use import describe_amqp10_loss
-from brokers.messages.scans.store import ScanUnavailableError
-from brokers.messages.undo.availability import UndoOffer
+from brokers.messages.index.store import ScanUnavailableError
+from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
+from brokers.messages.sending.undo.availability import UndoOffer
+from brokers.messages.store.contents import read_content
+from brokers.messages.store.notes import count_restored_messages
+from brokers.messages.store.storage import get_messages_with_content
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access

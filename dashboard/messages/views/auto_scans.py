@@ -17,10 +17,10 @@ from django.views.decorators.http import require_http_methods
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.core.units.patterns import escape_glob, format_pattern_list
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.messages.archive.space import load_settings
-from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.models import AutoScanRule, FollowMode
-from brokers.messages.auto_scans.status import find_collecting_rule
+from brokers.messages.follow.status import find_collecting_rule
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.followed.models import AutoScanRule, FollowMode
+from brokers.messages.store.space import load_settings
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

@@ -14,14 +14,14 @@ from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
-from brokers.messages.archive.contents import read_content
 from brokers.messages.content.reading import Content, load_content_reader
+from brokers.messages.index.segments import find_message
+from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.queues.amqp10_use import describe_amqp10_loss
-from brokers.messages.replay.routing.route_lookup import count_by_source_queue
-from brokers.messages.scans.segments import find_message
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
-from brokers.messages.undo.availability import check_undo
+from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
+from brokers.messages.sending.preparing.route_lookup import count_by_source_queue
+from brokers.messages.sending.undo.availability import check_undo
+from brokers.messages.store.contents import read_content
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.errors import BrokerError

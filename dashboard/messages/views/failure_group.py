@@ -15,8 +15,8 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_url, get_failure_group_url
+from brokers.messages.index.store import retry_if_rescanned
 from brokers.messages.models import FailureGroup
-from brokers.messages.scans.store import retry_if_rescanned
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404

@@ -13,9 +13,9 @@ from django_htmx.http import HTMX_STOP_POLLING
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.messages.auto_scans.status import get_auto_scan_status
-from brokers.messages.delivery_limit.permanent_policy import CANNOT_APPLY, LimitPolicyPlan, LimitPolicyState
-from brokers.messages.queues.facts import can_set_operator_policies
+from brokers.messages.follow.status import get_auto_scan_status
+from brokers.messages.reading.delivery_limit.permanent_policy import CANNOT_APPLY, LimitPolicyPlan, LimitPolicyState
+from brokers.messages.reading.queues.facts import can_set_operator_policies
 from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

@@ -12,8 +12,8 @@ from django.views.decorators.http import require_safe
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.errors import MaskedExportError
-from brokers.messages.scans.export import ScanExport
-from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.index.export import ScanExport
+from brokers.messages.index.store import ScanUnavailableError
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Permission, get_request_rights

@@ -12,10 +12,10 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
+from brokers.messages.index.export import ScanExport
+from brokers.messages.index.selection import Selection
+from brokers.messages.index.store import retry_if_rescanned
 from brokers.messages.models import Scan
-from brokers.messages.scans.export import ScanExport
-from brokers.messages.scans.selection import Selection
-from brokers.messages.scans.store import retry_if_rescanned
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Permission, Rights

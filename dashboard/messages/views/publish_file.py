@@ -20,7 +20,7 @@ from brokers.core.text_encoding import FileError
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.files.read import check_file_size
-from brokers.messages.publishing.publisher import PublishStatus
+from brokers.messages.sending.publishing.publisher import PublishStatus
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission

@@ -15,10 +15,10 @@ from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.services import JobError
-from brokers.messages.groups.titles import find_group_title
-from brokers.messages.replay.preview.dry_run_report import DryRun
-from brokers.messages.replay.routing.choices import is_chosen_for_a_listener
-from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
+from brokers.messages.index.store import MAX_MESSAGES, ScanUnavailableError
+from brokers.messages.sending.preparing.dry_run_report import DryRun
+from brokers.messages.sending.routing.choices import is_chosen_for_a_listener
+from brokers.messages.store.group_titles import find_group_title
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, Rights, get_request_rights

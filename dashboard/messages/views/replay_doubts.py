@@ -14,7 +14,7 @@ from django.views.decorators.http import require_http_methods, require_POST
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.jobs.services import JobError
 from brokers.messages.content.reading import MASK
-from brokers.messages.replay.recovery.ledger import MessageOutcome
+from brokers.messages.ledger.ledger import MessageOutcome
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError

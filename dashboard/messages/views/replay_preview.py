@@ -9,7 +9,7 @@ from django.core import signing
 from django.http import HttpRequest
 from django.urls import reverse
 
-from brokers.messages.replay.preview.dry_run_report import DryRun, RetryQuestion, Risk, RiskCode
+from brokers.messages.sending.preparing.dry_run_report import DryRun, RetryQuestion, Risk, RiskCode
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.confirmations.views import ConfirmationPrompt

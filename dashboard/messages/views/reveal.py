@@ -13,11 +13,11 @@ from django.views.decorators.http import require_http_methods
 
 from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.messages.archive.contents import read_content
-from brokers.messages.archive.storage import get_messages_with_content
-from brokers.messages.peek.streams import parse_stream_offset
-from brokers.messages.scans import store
-from brokers.messages.scans.segments import find_message
+from brokers.messages.index import store
+from brokers.messages.index.segments import find_message
+from brokers.messages.reading.peek.streams import parse_stream_offset
+from brokers.messages.store.contents import read_content
+from brokers.messages.store.storage import get_messages_with_content
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

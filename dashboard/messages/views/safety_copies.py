@@ -11,9 +11,9 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers.messages.archive.safety_copies import get_queue_copies
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.store.safety_copies import get_queue_copies
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission

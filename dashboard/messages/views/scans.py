@@ -20,19 +20,20 @@ from brokers.core.text.queue_links import (
     build_queue_url,
     get_failure_group_url,
 )
-from brokers.messages.archive import archiving
-from brokers.messages.archive.notes import count_restored_messages
-from brokers.messages.archive.safety_copies import get_queue_copies
-from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.followed.collected import is_collected
+from brokers.messages.index.index import load_summary
+from brokers.messages.index.removals import get_last_replay_ms
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.index.store import MAX_MESSAGES, retry_if_rescanned
+from brokers.messages.index.variants import count_variants
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.peek.job import get_scan_jobs
 from brokers.messages.models import Scan
-from brokers.messages.reading.queue_lock import find_leftover_temporary_policy, get_read_progress
-from brokers.messages.scans.index import load_summary
-from brokers.messages.scans.job import get_scan_jobs
-from brokers.messages.scans.removals import get_last_replay_ms
-from brokers.messages.scans.selection import Selection, select_messages
-from brokers.messages.scans.store import MAX_MESSAGES, retry_if_rescanned
-from brokers.messages.scans.variants import count_variants
+from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
+from brokers.messages.reading.queue_lock import get_read_progress
+from brokers.messages.store.notes import count_restored_messages
+from brokers.messages.store.safety_copies import get_queue_copies
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_permission

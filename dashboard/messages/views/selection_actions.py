@@ -10,9 +10,9 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
-from brokers.messages.replay.routing.route_lookup import count_by_source_queue
-from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.index.store import ScanUnavailableError
+from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
+from brokers.messages.sending.preparing.route_lookup import count_by_source_queue
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.routing.keys import BudgetSpentError
 from dashboard.accounts.guards import get_broker_or_404, require_permission

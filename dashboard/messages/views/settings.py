@@ -9,7 +9,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers.messages.archive.space import load_settings
+from brokers.messages.store.space import load_settings
 from dashboard.accounts.guards import require_global_admin
 from dashboard.messages.forms.content import MaskingTestForm
 from dashboard.messages.forms.storage import StorageForm

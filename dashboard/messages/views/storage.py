@@ -7,7 +7,7 @@ from django.urls import reverse
 
 from brokers.core.text.formats import format_size
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive.space import Space, describe_largest_queue
+from brokers.messages.store.space import Space, describe_largest_queue
 from dashboard.accounts.audit import get_request_actor
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page

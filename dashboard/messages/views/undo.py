@@ -8,8 +8,8 @@ from django.views.decorators.http import require_http_methods
 
 from brokers.jobs.services import JobError
 from brokers.messages.errors import MessagesError
-from brokers.messages.replay.replay_outcome import get_replay_result
-from brokers.messages.undo.attempts import count_returned_originals
+from brokers.messages.index.attempts import count_returned_originals
+from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, get_request_rights

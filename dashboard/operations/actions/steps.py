@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager
 from typing import Any, Final, Self
 
 from brokers.core import clock
-from brokers.messages.scans.job import discard_scans
+from brokers.messages.jobs.peek.job import discard_scans
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.operations.calls import (
     Change,

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.messages.auto_scans.collected import load_collected_counts
+from brokers.messages.followed.collected import load_collected_counts
 from brokers.rabbitmq.definitions.export import fetch_default_queue_type
 from brokers.rabbitmq.definitions.settings import normalize_queue_type
 from brokers.rabbitmq.operations.calls import Change, OperationCalls

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from brokers.messages.queues.free_space import (
+from brokers.messages.reading.queues.free_space import (
     counts_properties,
     get_length_limits,
     get_limits_that_drop_messages,

@@ -14,7 +14,7 @@ from typing import Any, Final, Self
 import msgspec
 
 from brokers.core import clock
-from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
+from brokers.messages.followed.give_way import suspend_auto_scans, suspend_collecting
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError

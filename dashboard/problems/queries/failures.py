@@ -8,11 +8,11 @@ from django.db.models import Exists, OuterRef, Q
 
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.findings.faults import parse_failure_group_id
-from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.messages.followed.collected import get_collected_queues
+from brokers.messages.index.index import GroupSummary, load_summary
+from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import Scan, ScanGroup
-from brokers.messages.scans.index import GroupSummary, load_summary
-from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.text.exceptions import format_exception
 from brokers.problems.problem import Problem, ProblemStatus

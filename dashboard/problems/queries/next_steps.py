@@ -9,8 +9,8 @@ from django.urls import reverse
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_place_query
 from brokers.findings.codes import Code
-from brokers.messages.auto_scans.status import get_auto_scan_status
-from brokers.messages.scans.selection import Selection
+from brokers.messages.follow.status import get_auto_scan_status
+from brokers.messages.index.selection import Selection
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.problems.queue_incidents import is_failing_work
 from brokers.status.outcomes import get_queue_outcomes

@@ -8,7 +8,7 @@ import numpy as np
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.findings.codes import Code
-from brokers.messages.queues.unacked import HOW_TO_FREE
+from brokers.messages.reading.queues.unacked import HOW_TO_FREE
 from brokers.problems.problem import Problem, ProblemStatus
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.badges import (

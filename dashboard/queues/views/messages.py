@@ -19,14 +19,15 @@ from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
-from brokers.messages.archive import archiving
 from brokers.messages.content.reading import load_content_reader
-from brokers.messages.peek.filtering import PeekFilter, Scan, group_peeked_messages
-from brokers.messages.peek.streams import parse_stream_offset
-from brokers.messages.queues.amqp10_use import describe_amqp10_loss
-from brokers.messages.reading.queue_lock import find_leftover_temporary_policy, get_read_progress
-from brokers.messages.scans.segments import find_message
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.index.segments import find_message
+from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
+from brokers.messages.reading.peek.filtering import PeekFilter, Scan, group_peeked_messages
+from brokers.messages.reading.peek.streams import parse_stream_offset
+from brokers.messages.reading.queue_lock import get_read_progress
+from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor

@@ -3,7 +3,7 @@
 from django.urls import reverse
 
 from brokers.core.text.wording import format_quantity
-from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.messages.followed.collected import get_collected_queues
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker

@@ -11,8 +11,8 @@ from django.urls import reverse
 
 from brokers.core.large_tables import match_unindexed
 from brokers.jobs.models import Job
-from brokers.messages.replay.replay_outcome import get_replay_result
-from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.timeline.compare import describe_difference, format_change_title
 from brokers.timeline.models import AffectedObject

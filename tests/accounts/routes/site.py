@@ -179,7 +179,7 @@ def site(django_db_setup: None, django_db_blocker: DjangoDbBlocker) -> Iterator[
         # Formatting a traceback for each refusal would take a large part of the time.
         patch.setattr(logging.getLogger("django.request"), "isEnabledFor", lambda level: level >= logging.ERROR)
         # SQLite can't change this setting inside a transaction.
-        patch.setattr("brokers.messages.archive.durable_commits._get_sqlite_synchronous_pragma", lambda: None)
+        patch.setattr("brokers.messages.store.durable_commits._get_sqlite_synchronous_pragma", lambda: None)
         with django_db_blocker.unblock():
             # Unlike `transaction.atomic`, this allows the audit log's durable blocks.
             atomics = TestCase._enter_atomics()

@@ -22,14 +22,14 @@ from brokers.core.clock import HOUR_MS, now_ms
 from brokers.findings.expected.models import Expectation
 from brokers.findings.models import SystemProblem
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive.segments import write_segments
-from brokers.messages.archive.storage import insert_messages
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue
+from brokers.messages.ledger import ledger
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.models.archive import Place
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.replay.recovery import ledger
+from brokers.messages.reading.peek.report import PeekedMessage
+from brokers.messages.store.segments import write_segments
+from brokers.messages.store.storage import insert_messages
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -190,7 +190,7 @@ def _store_messages(broker: Broker) -> dict[str, Any]:
             count=1, archived=0, fewer="", must_archive=False, memory_limit=None, facts=SimpleNamespace(ready=1)
         )
 
-    with patch("brokers.messages.scans.sources.read_queue", read_queue):
+    with patch("brokers.messages.jobs.peek.sources.read_queue", read_queue):
         scan = scan_queue(broker, VHOST, QUEUE)
     archived, copy = (
         insert_messages(broker, VHOST, QUEUE, make_deliveries([b"classified body"]), "ada", place=place)[0]

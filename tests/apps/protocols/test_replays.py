@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger.spec import Target
 from dashboard.accounts.models import Role
 from tests.apps.builds import ROOT
 from tests.apps.deliveries import fetch_preview, find_differences, is_previewed

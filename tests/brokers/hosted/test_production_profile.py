@@ -6,7 +6,7 @@ import pytest
 from django.test import Client
 from pika.exceptions import ConnectionClosedByBroker
 
-from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
 from dashboard.accounts.models import Role

@@ -2,8 +2,7 @@
 
 import pytest
 
-from brokers.messages.queues import counts
-from brokers.messages.replay.sources import disk_write
+from brokers.messages.reading.queues import counts, disk_write
 
 
 @pytest.fixture(autouse=True)

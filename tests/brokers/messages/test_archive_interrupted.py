@@ -7,9 +7,9 @@ from django.db import OperationalError, connection
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, QueueHold
-from brokers.messages.replay.spec import Target
 from dashboard.accounts.audit import ActionRefusedError
 from tests.support.messages.archive import put_back
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline

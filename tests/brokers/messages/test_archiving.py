@@ -4,17 +4,18 @@ from contextlib import ExitStack
 
 import pytest
 
-from brokers.messages.archive import archiving, consume_loop, storage
-from brokers.messages.archive.notes import Doubt
+from brokers.messages.jobs.archive import archiving, consume_loop
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
-from brokers.messages.peek import peeking
-from brokers.messages.peek.planning import CrashProtection, PeekMethod
-from brokers.messages.queues.counts import wait_for_requeue
-from brokers.messages.queues.facts import fetch_queue_info
-from brokers.messages.reading import queue_lock
-from brokers.messages.reading.consumer_channel import ConsumerChannel
+from brokers.messages.reading import lock_cleanup, queue_lock
+from brokers.messages.reading.consuming.consumer_channel import ConsumerChannel
+from brokers.messages.reading.consuming.reader import Reader
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.queues.counts import wait_for_requeue
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import CrashProtection, PeekMethod
 from brokers.messages.reading.read_decision import PeekRefusedError
-from brokers.messages.reading.reader import Reader
+from brokers.messages.store import storage
+from brokers.messages.store.notes import Doubt
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import connect
@@ -228,10 +229,10 @@ def test_temporary_objects_are_removed_after_a_crash(broker: TestBroker, vhost: 
             wait_for_requeue(connection, policy["definition"]["dead-letter-routing-key"], 2)
         # Simulate a crash, so that the lock is never released.
         hold.release = lambda: None
-    assert queue_lock.release_abandoned_locks() == 0
+    assert lock_cleanup.release_abandoned_locks() == 0
     assert QueueHold.objects.count() == 1  # its lease has not run out
     QueueHold.objects.update(claimed_until_ms=0)
-    assert queue_lock.release_abandoned_locks() == 0
+    assert lock_cleanup.release_abandoned_locks() == 0
     assert [one["name"] for one in broker.api("GET", f"policies/{vhost}")] == ["short"]
     assert [one["name"] for one in broker.api("GET", f"queues/{vhost}")] == ["dlq"]
     assert not QueueHold.objects.exists()

@@ -8,10 +8,10 @@ from collections import Counter
 import pika
 import pytest
 
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.sources import disk_write
-from brokers.messages.replay.spec import Target, parse_replay_spec
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import Target, parse_replay_spec
+from brokers.messages.reading.queues import disk_write
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.messages.queries.replays.visible_replays import Replay
 from tests.brokers.messages.test_replay_failures import running, wait_for_job

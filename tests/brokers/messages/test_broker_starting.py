@@ -4,9 +4,9 @@ from collections import deque
 
 import pytest
 
-from brokers.messages.replay.sending.mover import MessageMover
-from brokers.messages.replay.sources.queue_pass import QueueReplayAttempt
-from brokers.messages.replay.spec import Target
+from brokers.messages.jobs.replay.queue_pass import QueueReplayAttempt
+from brokers.messages.ledger.spec import Target
+from brokers.messages.sending.loop.mover import MessageMover
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.errors import ErrorKind, ResponseError, UnreachableError

@@ -7,9 +7,9 @@ import pika
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.replay.sources import disk_write
-from brokers.messages.replay.spec import Target
-from brokers.messages.replay.watch.state import load_watch
+from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.watch_state import load_watch
+from brokers.messages.reading.queues import disk_write
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay
 from tests.support.messages.outcomes import Application, check_result, expire_numbers

@@ -5,8 +5,8 @@ from collections import Counter
 import pytest
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.watch import dead_lettered_again
+from brokers.messages.ledger import dead_lettered_again
+from brokers.messages.ledger.replay_job import build_queue_lock_key
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases
 

@@ -7,8 +7,8 @@ import tracemalloc
 
 import pytest
 
-from brokers.messages.reading import delivery_buffer
-from brokers.messages.reading.delivery_buffer import DeliveryBuffer
+from brokers.messages.reading.consuming import delivery_buffer
+from brokers.messages.reading.consuming.delivery_buffer import DeliveryBuffer
 from brokers.rabbitmq.amqp.channel import Delivery
 
 

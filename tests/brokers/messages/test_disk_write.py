@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.messages.replay.sources import disk_write
+from brokers.messages.reading.queues import disk_write
 from brokers.rabbitmq.management.structs import Queue
 
 IDLE = Queue(type="classic", idle_since="earlier", messages_ready=1000)

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from brokers.messages.replay.preview.target_warnings import describe_rejection_risk
+from brokers.messages.jobs.preview.target_warnings import describe_rejection_risk
 from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
 from brokers.topology.reading import Topology
 from tests.support.cases import all_cases

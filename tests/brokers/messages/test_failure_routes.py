@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.messages.replay.watch.failure_routes import FailureRoutes
+from brokers.messages.sending.watch.failure_routes import FailureRoutes
 from brokers.topology.reading import fetch_topology
 from tests.support.messages.dead_letters import Shop, register_test_broker
 

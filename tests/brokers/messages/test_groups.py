@@ -6,8 +6,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.groups import Group, compute_group
-from brokers.messages.groups.grouping import normalize_exception_text
+from brokers.messages.content.grouping import Group, compute_group, normalize_exception_text
 from brokers.rabbitmq.amqp.properties import encode_properties
 from brokers.rabbitmq.amqp.raw_message import message_from_json
 from tests.brokers.messages.strategies import properties, seeded

@@ -4,9 +4,9 @@ import pytest
 from django.db.models import Q
 
 from brokers.jobs.models import Job
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.ledger import Entry, LoggedMessage, MessageOutcome
 from brokers.messages.models import LedgerBatch
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.recovery.ledger import Entry, LoggedMessage, MessageOutcome
 
 INTENT, SENT, DOUBT, HELD = (MessageOutcome[name] for name in ("INTENT", "SENT", "DOUBT", "HELD"))
 

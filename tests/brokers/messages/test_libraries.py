@@ -6,9 +6,9 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
+from brokers.messages.content.failure_details import extract_failure_details
 from brokers.messages.content.failure_time import read_failure_time
-from brokers.messages.groups import compute_group
-from brokers.messages.groups.details import extract_failure_details
+from brokers.messages.content.grouping import compute_group
 from brokers.rabbitmq.amqp.properties import NONE
 from brokers.rabbitmq.amqp.raw_message import message_from_json
 from tests.brokers.messages.strategies import seeded

@@ -2,11 +2,11 @@
 
 import pytest
 
-from brokers.messages.peek.planning import QueueProperties
-from brokers.messages.queues.facts import QueueInfo
-from brokers.messages.reading import memory_budget
-from brokers.messages.reading.memory_budget import MINIMUM, RESERVED_MS, MemoryLimit, SharedMemoryBudget
-from brokers.messages.reading.prefetch import PrefetchPlanner
+from brokers.messages.reading.consuming import memory_budget
+from brokers.messages.reading.consuming.memory_budget import MINIMUM, RESERVED_MS, MemoryLimit, SharedMemoryBudget
+from brokers.messages.reading.consuming.prefetch import PrefetchPlanner
+from brokers.messages.reading.queues.facts import QueueInfo
+from brokers.messages.reading.queues.planning import QueueProperties
 from brokers.rabbitmq.management.structs import Node, Queue
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker

@@ -11,9 +11,9 @@ from django.core.management import CommandError, call_command
 
 from brokers.messages.files import export
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.peek.report import PeekReport
-from brokers.messages.reading.memory_budget import REORDERED
+from brokers.messages.reading.consuming.memory_budget import REORDERED
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.peek.report import PeekReport
 from dashboard.accounts.models import AuditEntry
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.messages.dead_letters import Shop, register_test_broker

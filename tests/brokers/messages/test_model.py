@@ -9,21 +9,22 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive import archiving
 from brokers.messages.identity import hash_message
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.replay import archive_pass, queue_pass, replay_pass, run
+from brokers.messages.jobs.sources import queue_source
+from brokers.messages.ledger import ledger, redeliveries
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
-from brokers.messages.peek import peeking
-from brokers.messages.peek.planning import QueueProperties
-from brokers.messages.queues import counts, facts
-from brokers.messages.reading import queue_lock, reader
-from brokers.messages.replay import run
-from brokers.messages.replay.preparing import preparation
-from brokers.messages.replay.recovery import departures, ledger
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.routing.routes import Routes
-from brokers.messages.replay.sending import mover
-from brokers.messages.replay.sources import archive_pass, queue_pass, queue_source, replay_pass
-from brokers.messages.replay.spec import Target
+from brokers.messages.reading import queue_lock
+from brokers.messages.reading.consuming import reader
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.queues import counts, facts
+from brokers.messages.reading.queues.planning import QueueProperties
+from brokers.messages.sending.loop import mover
+from brokers.messages.sending.preparing import preparation
+from brokers.messages.sending.preparing.routes import Routes
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.errors import BrokerError
@@ -180,7 +181,7 @@ def model(monkeypatch):
         monkeypatch.setattr(module, "connect", made.connect)
     for module in (archive_pass, queue_pass, run):
         monkeypatch.setattr(module, "get_amqp_address", lambda *_: None)
-    for module in (queue_pass, departures):
+    for module in (queue_pass, redeliveries):
         monkeypatch.setattr(module, "fetch_last_restart_ms", lambda _: made.restarted_ms)
     for module in (mover, queue_source):
         monkeypatch.setattr(module, "wait_for_io", wait)

@@ -7,13 +7,13 @@ import pika
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.messages.peek import peeking
-from brokers.messages.queues.facts import fetch_queue_record
-from brokers.messages.queues.unacked import HOW_TO_FREE
-from brokers.messages.replay import run
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.sending import target_gate
-from brokers.messages.replay.spec import MessageSelection, Spec, Target
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.jobs.replay import run
+from brokers.messages.ledger.spec import MessageSelection, Spec, Target
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.queues.facts import fetch_queue_record
+from brokers.messages.reading.queues.unacked import HOW_TO_FREE
+from brokers.messages.sending.loop import target_gate
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry import services

@@ -2,8 +2,9 @@
 
 from django.http import QueryDict
 
-from brokers.messages.replay.preparing.outgoing import REPLAY_KEY, REPLAYS, MessagePreparer, read_publish_id
-from brokers.messages.replay.spec import Target
+from brokers.messages.content.replay_headers import REPLAY_KEY, read_publish_id
+from brokers.messages.ledger.spec import Target
+from brokers.messages.sending.preparing.outgoing import REPLAYS, MessagePreparer
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties

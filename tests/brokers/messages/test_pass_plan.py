@@ -1,8 +1,8 @@
 """How many messages a pass over a queue of 1,000 reads and sends."""
 
-from brokers.messages.replay.sources.pass_plan import count_covered_messages, plan_pass
-from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec
-from brokers.messages.replay.state import ReplayState
+from brokers.messages.jobs.replay.pass_plan import count_covered_messages, plan_pass
+from brokers.messages.ledger.spec import MessageSelection, ScanSelectionReference, Spec
+from brokers.messages.ledger.state import ReplayState
 from tests.support.cases import all_cases
 
 FILTER = MessageSelection(reason="rejected")

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.delivery_limit.safety_net import build_temporary_policy
-from brokers.messages.peek.descriptions import describe_peek
-from brokers.messages.peek.planning import (
+from brokers.messages.reading.delivery_limit.safety_net import build_temporary_policy
+from brokers.messages.reading.queues.descriptions import describe_peek
+from brokers.messages.reading.queues.planning import (
     ArchiveReason,
     CrashProtection,
     DeadLetterSourceQueue,

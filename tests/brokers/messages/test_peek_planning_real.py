@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from brokers.messages.delivery_limit.safety_net import build_temporary_policy
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.peek.planning import (
+from brokers.messages.reading.delivery_limit.safety_net import build_temporary_policy
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import (
     CrashProtection,
     DeadLetterSourceQueue,
     PeekMethod,
@@ -14,7 +15,6 @@ from brokers.messages.peek.planning import (
     build_peek_plan,
     compute_delivery_limit,
 )
-from brokers.messages.queues.facts import fetch_queue_info
 from brokers.messages.reading.read_decision import plan_peek
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect

@@ -11,11 +11,11 @@ import pika
 import pytest
 from django.db import connections
 
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, QueueHold
-from brokers.messages.peek import peeking
-from brokers.messages.peek.planning import ArchiveReason, Refusal
 from brokers.messages.reading import queue_lock
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.queues.planning import ArchiveReason, Refusal
 from brokers.messages.reading.read_decision import PeekRefusedError, plan_peek
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.connection import connect

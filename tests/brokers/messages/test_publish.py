@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pika
 import pytest
 
-from brokers.messages.peek import peeking
-from brokers.messages.publishing.property_checks import PublishRules, check_properties
-from brokers.messages.publishing.publisher import PublishOutcome, PublishStatus, publish_messages
+from brokers.messages.reading.peek import peeking
+from brokers.messages.sending.publishing.property_checks import PublishRules, check_properties
+from brokers.messages.sending.publishing.publisher import PublishOutcome, PublishStatus, publish_messages
 from brokers.rabbitmq.amqp.fields import Decimal, Field, Table
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json, message_to_json

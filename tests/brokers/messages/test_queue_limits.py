@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.queues.free_space import describe_overflow, get_limits_that_drop_messages
+from brokers.messages.reading.queues.free_space import describe_overflow, get_limits_that_drop_messages
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.management.structs import Queue

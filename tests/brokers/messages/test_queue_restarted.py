@@ -5,9 +5,9 @@ from collections import Counter
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.messages.peek import peeking
-from brokers.messages.replay.sending import mover
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger.spec import Target
+from brokers.messages.reading.peek import peeking
+from brokers.messages.sending.loop import mover
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.registry.models import Broker

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.queues.counts import wait_for_requeue
-from brokers.messages.reading import consumer_channel
-from brokers.messages.reading.consumer_channel import ConsumerChannel
-from brokers.messages.reading.memory_budget import MemoryBudget, MemoryLimit
-from brokers.messages.reading.reader import Reader
+from brokers.messages.reading.consuming import consumer_channel
+from brokers.messages.reading.consuming.consumer_channel import ConsumerChannel
+from brokers.messages.reading.consuming.memory_budget import MemoryBudget, MemoryLimit
+from brokers.messages.reading.consuming.reader import Reader
+from brokers.messages.reading.queues.counts import wait_for_requeue
 from brokers.rabbitmq.amqp.connection import connect
 from tests.support.messages.peeks import build_amqp_address, declare_and_fill, string_field
 from tests.support.waiting import scale_timeout
@@ -92,7 +92,7 @@ def test_many_subscriptions_share_a_few_channels_and_keep_the_order(
     broker, vhost, amqp, monkeypatch, kind, window, max_prefetch
 ):
     monkeypatch.setattr(consumer_channel, "MAX_PREFETCH", max_prefetch)
-    monkeypatch.setattr("brokers.messages.reading.reader.MAX_CHANNELS", 4)
+    monkeypatch.setattr("brokers.messages.reading.consuming.reader.MAX_CHANNELS", 4)
     budget = MemoryBudget()
     budget.is_quorum = kind != "classic"
     arguments = {
@@ -131,7 +131,7 @@ def test_many_subscriptions_share_a_few_channels_and_keep_the_order(
 
 def test_read_stops_when_it_runs_out_of_tags_and_channels(broker, vhost, monkeypatch):
     monkeypatch.setattr(consumer_channel, "MAX_PREFETCH", 1)
-    monkeypatch.setattr("brokers.messages.reading.reader._MAX_TAGS", 1)
+    monkeypatch.setattr("brokers.messages.reading.consuming.reader._MAX_TAGS", 1)
     budget = MemoryBudget()
     budget.is_quorum = True
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:

@@ -3,12 +3,12 @@
 import pika
 import pytest
 
-from brokers.messages.archive import storage
+from brokers.messages.ledger import doubt_decisions, ledger
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek.filtering import peek_and_group_messages
-from brokers.messages.replay.recovery import doubt_decisions, ledger
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.spec import MessageSelection, Target
+from brokers.messages.reading.peek.filtering import peek_and_group_messages
+from brokers.messages.store import storage
 from brokers.rabbitmq.amqp.connection import connect
 from tests.brokers.messages.test_amqp_client import build_amqp_address
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline

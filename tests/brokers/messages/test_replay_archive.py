@@ -3,9 +3,9 @@
 import pytest
 
 from brokers.jobs import services as jobs
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 from dashboard.accounts.audit import ActionRefusedError

@@ -4,12 +4,12 @@ import time
 
 import pytest
 
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.jobs.replay import queue_pass
+from brokers.messages.ledger.spec import MessageSelection, Spec, Target
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.peek.filtering import PeekFilter, peek_and_group_messages
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.sending import mover
-from brokers.messages.replay.sources import queue_pass
-from brokers.messages.replay.spec import MessageSelection, Spec, Target
+from brokers.messages.reading.peek.filtering import PeekFilter, peek_and_group_messages
+from brokers.messages.sending.loop import mover
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 from tests.support.waiting import scale_timeout

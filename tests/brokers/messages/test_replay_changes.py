@@ -5,12 +5,12 @@ import pytest
 
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.content.settings import ContentSettings, Rules
-from brokers.messages.replay.preparing.header_edits import is_likely_retry_counter, shows_a_retry
-from brokers.messages.replay.preview import scan_sample
-from brokers.messages.replay.preview.changes import ChangeCounter
-from brokers.messages.replay.preview.dry_run import dry_run_replay, forecast_replay_from_scan
-from brokers.messages.replay.spec import Spec, Target
-from brokers.messages.scans.selection import Selection, select_messages
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.jobs.preview import scan_sample
+from brokers.messages.jobs.preview.dry_run import dry_run_replay, forecast_replay_from_scan
+from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.sending.preparing.changes import ChangeCounter
+from brokers.messages.sending.preparing.header_edits import is_likely_retry_counter, shows_a_retry
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage

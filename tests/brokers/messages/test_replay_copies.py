@@ -7,13 +7,13 @@ import pytest
 from django.db import connections
 
 from brokers.jobs import services as jobs
-from brokers.messages.peek import peeking
-from brokers.messages.reading import consumer_channel
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.sending import mover
-from brokers.messages.replay.sending.mover import MessageMover
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import Target
+from brokers.messages.reading.consuming import consumer_channel
+from brokers.messages.reading.peek import peeking
+from brokers.messages.sending.loop import mover
+from brokers.messages.sending.loop.mover import MessageMover
 from tests.brokers.messages.test_replay import SENT, counts
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 from tests.support.waiting import wait_until

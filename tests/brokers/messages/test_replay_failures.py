@@ -10,9 +10,9 @@ import pytest
 from django.db import connections
 
 from brokers.jobs.models import Job
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.spec import Target
 from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput

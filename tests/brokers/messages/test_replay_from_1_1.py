@@ -10,10 +10,10 @@ from django.apps import apps
 from django.db import connection
 
 from brokers.core import clock
-from brokers.messages.archive.safety_copies import get_safety_copies
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import LedgerBatch
-from brokers.messages.peek.filtering import PeekFilter, peek_and_group_messages
-from brokers.messages.replay.spec import Target
+from brokers.messages.reading.peek.filtering import PeekFilter, peek_and_group_messages
+from brokers.messages.store.safety_copies import get_safety_copies
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

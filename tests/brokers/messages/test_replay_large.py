@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pika
 import pytest
 
-from brokers.messages.replay.preparing import intake
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.sending.batch import Batch, ReplayMessage
-from brokers.messages.replay.sending.batch_publisher import BatchPublisher
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.sending.batch import Batch, ReplayMessage
+from brokers.messages.sending.loop import intake
+from brokers.messages.sending.loop.batch_publisher import BatchPublisher
 from brokers.rabbitmq.amqp.errors import build_close_error
 from tests.brokers.messages.test_replay import SENT, counts
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay

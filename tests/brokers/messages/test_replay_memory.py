@@ -7,10 +7,10 @@ import tracemalloc
 import pika
 import pytest
 
-from brokers.messages.archive import archiving
-from brokers.messages.peek.streams import read_stream
-from brokers.messages.queues import facts
-from brokers.messages.replay.spec import Target
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import Target
+from brokers.messages.reading.peek.streams import read_stream
+from brokers.messages.reading.queues import facts
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.registry.connections import get_amqp_address
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay

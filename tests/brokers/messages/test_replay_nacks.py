@@ -2,12 +2,12 @@
 
 import pytest
 
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.recovery import doubt_log, ledger
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.sending import mover, target_gate
-from brokers.messages.replay.sending.target_probe import FreeSpace, TargetQueueInspector
-from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.ledger import doubt_log, ledger
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.sending.loop import mover, target_gate
+from brokers.messages.sending.loop.target_probe import FreeSpace, TargetQueueInspector
 from tests.support.messages.dead_letters import RejectingConsumer, Shop, register_test_broker, replay
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

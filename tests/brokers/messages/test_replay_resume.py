@@ -9,18 +9,18 @@ from django.db import connections
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.messages.archive import archiving
-from brokers.messages.archive.notes import Doubt
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.replay.queue_pass import QueueReplayAttempt
+from brokers.messages.ledger import doubt_decisions, ledger
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.redeliveries import load_redelivery_tracker
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
-from brokers.messages.peek import peeking
-from brokers.messages.peek.filtering import PeekFilter, peek_and_group_messages
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek.filtering import PeekFilter, peek_and_group_messages
 from brokers.messages.reading.queue_lock import QueueLock
-from brokers.messages.replay.recovery import doubt_decisions, ledger
-from brokers.messages.replay.recovery.departures import load_redelivery_tracker
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.sending.batch_publisher import BatchPublisher
-from brokers.messages.replay.sources.queue_pass import QueueReplayAttempt
-from brokers.messages.replay.spec import MessageSelection, Target
+from brokers.messages.sending.loop.batch_publisher import BatchPublisher
+from brokers.messages.store.notes import Doubt
 from tests.brokers.messages.test_replay import SENT, counts
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline

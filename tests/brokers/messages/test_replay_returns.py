@@ -4,7 +4,7 @@ import pika
 import pytest
 
 from brokers.jobs.services import resume_job
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger.spec import Target
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)

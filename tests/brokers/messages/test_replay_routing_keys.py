@@ -3,10 +3,10 @@
 import pika
 import pytest
 
-from brokers.messages.archive.safety_copies import get_safety_copies
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.routing.destination import CANNOT_KEEP_KEY, WOULD_BE_DROPPED
-from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.sending.routing.destination import CANNOT_KEEP_KEY, WOULD_BE_DROPPED
+from brokers.messages.store.safety_copies import get_safety_copies
 from brokers.registry import services
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay

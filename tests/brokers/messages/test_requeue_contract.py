@@ -4,8 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from brokers.messages.delivery_limit.requeue_rules import DeadLetteredCount, get_requeue_rules
-from brokers.messages.peek.planning import (
+from brokers.messages.reading.queues.planning import (
     DeadLetterSourceQueue,
     PeekMethod,
     QueueProperties,
@@ -14,6 +13,7 @@ from brokers.messages.peek.planning import (
     can_requeue_safely,
     compute_delivery_limit,
 )
+from brokers.messages.reading.queues.requeue_rules import DeadLetteredCount, get_requeue_rules
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.traffic.requeue_probe import MAX_REQUEUES, METHODS, RequeueProbe
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pika
 import pytest
 
-from brokers.messages.archive.safety_copies import get_safety_copies
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger.spec import Target
+from brokers.messages.store.safety_copies import get_safety_copies
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay
 from tests.support.rabbitmq.local_cluster import LocalCluster

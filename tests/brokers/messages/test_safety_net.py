@@ -4,12 +4,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from brokers.messages.archive import archiving
-from brokers.messages.delivery_limit import interrupted_reads
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, QueueHold
-from brokers.messages.peek.planning import CrashProtection
-from brokers.messages.queues.facts import fetch_queue_info
-from brokers.messages.reading import queue_lock
+from brokers.messages.reading import lock_cleanup, queue_lock
+from brokers.messages.reading.delivery_limit import interrupted_reads
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.fields import Field
@@ -79,7 +79,7 @@ def test_abandoned_safety_queues_are_removed(here: Broker, broker: TestBroker, v
         declare_and_fill(connection, "warren.safety.a", [b"saved"], ((b"x-queue-type", string_field("quorum")),))
     for queue, name in (("dlq", "warren.safety.a"), ("other", "warren.safety.b")):
         QueueHold.objects.create(broker=here, vhost=vhost, queue=queue, policy="warren-look-a", safety_queue=name)
-    assert queue_lock.release_abandoned_locks() == 0
+    assert lock_cleanup.release_abandoned_locks() == 0
     assert queues(broker, vhost) == [("dlq", "quorum")]
     assert not QueueHold.objects.exists()
     message = ArchivedMessage.objects.get()
@@ -92,14 +92,14 @@ def test_archiving_works_if_a_leftover_queue_cannot_be_deleted(narrow: Broker, b
     hold = {"policy": "warren-look-a", "safety_queue": "warren.safety.a"}
     QueueHold.objects.create(broker=narrow, vhost=vhost, queue="dlq", **hold)
     assert len(archiving.archive_messages(narrow, vhost, "dlq", 2, "").ids) == 2
-    left = queue_lock.find_leftover_temporary_policy(narrow, vhost, "dlq")
+    left = lock_cleanup.find_leftover_temporary_policy(narrow, vhost, "dlq")
     assert left is not None
     assert "the queue warren.safety.a" in left.detail
     assert "refused access to queue" in left.reason
     # An administrator grants the missing permission.
     broker.api("PUT", f"permissions/{vhost}/{narrow.username}", {"configure": ".*", "write": ".*", "read": ".*"})
-    assert queue_lock.release_abandoned_locks() == 0
-    assert queue_lock.find_leftover_temporary_policy(narrow, vhost, "dlq") is None
+    assert lock_cleanup.release_abandoned_locks() == 0
+    assert lock_cleanup.find_leftover_temporary_policy(narrow, vhost, "dlq") is None
     assert queues(broker, vhost) == [("dlq", "quorum")]
 
 
@@ -119,6 +119,6 @@ def test_policy_stays_until_a_lost_connections_messages_are_requeued(
             with pytest.raises(BrokerError):
                 read_and_time_out()
         assert len(broker.api("GET", f"policies/{vhost}")) == 1
-    wait_until(lambda: not queue_lock.release_abandoned_locks(), 60, "the policy is removed")
+    wait_until(lambda: not lock_cleanup.release_abandoned_locks(), 60, "the policy is removed")
     assert not broker.api("GET", f"policies/{vhost}")
     assert sorted(map(read_body, ArchivedMessage.objects.all())) == [b"0", b"1"]

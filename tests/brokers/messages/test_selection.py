@@ -2,8 +2,8 @@
 
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.replay.preparing.selection_filter import ReplayFilter
-from brokers.messages.replay.spec import MessageSelection
+from brokers.messages.ledger.spec import MessageSelection
+from brokers.messages.sending.preparing.selection_filter import ReplayFilter
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties

@@ -6,17 +6,17 @@ from urllib.parse import quote
 import pytest
 
 from brokers.jobs import services as jobs
+from brokers.messages.jobs.replay import arrivals
+from brokers.messages.ledger.doubt_log import TargetSearchResult
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek import peeking
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.queues.facts import fetch_queue_record
-from brokers.messages.reading import memory_budget
-from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE
-from brokers.messages.reading.prefetch import PrefetchPlanner
+from brokers.messages.reading.consuming import memory_budget
+from brokers.messages.reading.consuming.memory_budget import ARCHIVE_ADVICE
+from brokers.messages.reading.consuming.prefetch import PrefetchPlanner
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.queues.facts import fetch_queue_record
 from brokers.messages.reading.read_decision import plan_peek
-from brokers.messages.replay.recovery import arrivals
-from brokers.messages.replay.recovery.doubt_log import TargetSearchResult
-from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.management.structs import Node
 from dashboard.accounts.models import Role
 from tests.brokers.messages.test_messages_command import run  # noqa: F401 - a fixture

@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.messages.publishing.publisher import PublishStatus, publish_messages
+from brokers.messages.sending.publishing.publisher import PublishStatus, publish_messages
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test

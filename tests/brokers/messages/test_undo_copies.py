@@ -9,17 +9,17 @@ from django.db import OperationalError
 
 from brokers.jobs.models import Job
 from brokers.jobs.services import resume_job
-from brokers.messages.archive import archiving
-from brokers.messages.archive.space import measure_undo_space, update_settings
-from brokers.messages.peek import peeking
-from brokers.messages.replay.recovery import departures, ledger
-from brokers.messages.replay.recovery.doubt_decisions import start_job_for_unconfirmed_messages
-from brokers.messages.replay.sending import mover
-from brokers.messages.replay.sending.batch_publisher import BatchPublisher
-from brokers.messages.replay.sources.queue_source import QueueSource
-from brokers.messages.replay.spec import Target
-from brokers.messages.undo import writer
-from brokers.messages.undo.copies import iter_undo_copies
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.sources.queue_source import QueueSource
+from brokers.messages.ledger import ledger, redeliveries
+from brokers.messages.ledger.doubt_decisions import start_job_for_unconfirmed_messages
+from brokers.messages.ledger.spec import Target
+from brokers.messages.reading.peek import peeking
+from brokers.messages.sending.loop import mover
+from brokers.messages.sending.loop.batch_publisher import BatchPublisher
+from brokers.messages.sending.undo import writer
+from brokers.messages.store.space import measure_undo_space, update_settings
+from brokers.messages.store.undo_copies import iter_undo_copies
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.messages.actions.put_back import start_undo_put_back
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
@@ -129,7 +129,7 @@ def test_job_pauses_before_it_removes_a_message_that_it_cannot_keep(here, vhost,
 
 def test_identical_message_that_was_put_back_is_not_a_redelivery(here, vhost, shop, monkeypatch):
     # Without the nodes' uptimes, Warren assumes that any ack may have been lost.
-    monkeypatch.setattr(departures, "fetch_last_restart_ms", lambda _: None)
+    monkeypatch.setattr(redeliveries, "fetch_last_restart_ms", lambda _: None)
     shop.channel.basic_publish("", "dead", b"1", with_id(1))
     put_back(replay(here, vhost, target=Target("nowhere"), keeps_undo=True))
     peeking.peek_queue(here, vhost, "dead", 1)

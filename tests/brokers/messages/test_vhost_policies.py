@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek import peeking
-from brokers.messages.peek.planning import CrashProtection, PeekMethod
-from brokers.messages.queues.facts import fetch_queue_info
 from brokers.messages.reading import queue_lock
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import CrashProtection, PeekMethod
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.management.structs import Policy, Queue

@@ -6,11 +6,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.jobs.models import Job
-from brokers.messages.replay.replay_outcome import get_replay_result
-from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
-from brokers.messages.replay.watch.check import check_targets
-from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
-from brokers.messages.replay.watch.state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
+from brokers.messages.ledger.spec import MessageSelection, ScanSelectionReference, Spec, Target
+from brokers.messages.ledger.watch_state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
+from brokers.messages.sending.watch.check import check_targets
+from brokers.messages.sending.watch.protection import TRIAL, FailureWindow, TargetFlow
+from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from tests.support.cases import all_cases
 
 GROUP = MessageSelection(from_scan=ScanSelectionReference(1, 1, 450))

@@ -16,12 +16,12 @@ from brokers.cluster.probe import flow
 from brokers.cluster.probe import services as probes
 from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
-from brokers.messages.archive import archiving
-from brokers.messages.peek import peeking
-from brokers.messages.peek.planning import CrashProtection
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.queues.facts import fetch_queue_info
-from brokers.messages.reading import queue_lock
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.reading import lock_cleanup, queue_lock
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek.report import PeekedMessage
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.rabbitmq.connect import permission_levels
 from brokers.rabbitmq.connect.amqp_steps import run_amqp_checks
 from brokers.rabbitmq.connect.features import GrantedPermissions, check_available_features
@@ -130,7 +130,7 @@ class Features:
             assert hold.create_temporary_policy(
                 CrashProtection.SAFETY_QUEUE, fetch_queue_info(self.row, self.vhost, "limited", 1)
             )
-        assert queue_lock.find_leftover_temporary_policy(self.row, self.vhost, "limited") is None
+        assert lock_cleanup.find_leftover_temporary_policy(self.row, self.vhost, "limited") is None
 
     def probe(self) -> None:
         for protocol in flow.PROTOCOLS if self.broker.release >= (4,) else flow.PROTOCOLS[:1]:

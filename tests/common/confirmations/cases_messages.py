@@ -11,9 +11,10 @@ from typing import Any
 from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.archive import archiving, storage
-from brokers.messages.groups import compute_group
-from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.content.grouping import compute_group
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.store import storage
 from dashboard.accounts.rights import load_rights
 from dashboard.common.confirmations.preview import DestructiveAction
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError

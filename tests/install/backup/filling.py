@@ -5,8 +5,8 @@ from typing import Any
 
 from django.db import models
 
-from brokers.messages.archive.notes import Doubt
 from brokers.messages.cipher import find_cipher, seal
+from brokers.messages.store.notes import Doubt
 from brokers.registry.credentials import get_fernet
 from dashboard.core.config.keys.registry import ENCRYPTED_FIELDS
 from dashboard.install.backup import rows

@@ -2,10 +2,10 @@
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive.segments import read_segment, write_segments
-from brokers.messages.archive.storage import get_messages_with_content, insert_messages
+from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.models import ArchiveSegment, Place
-from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.store.segments import read_segment, write_segments
+from brokers.messages.store.storage import get_messages_with_content, insert_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from tests.support.messages.archive import read_body

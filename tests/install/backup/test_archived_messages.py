@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from django.core.management import call_command
 
-from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive.notes import Doubt
-from brokers.messages.archive.storage import get_stored_messages, insert_messages
 from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.store.contents import erase_messages
+from brokers.messages.store.notes import Doubt
+from brokers.messages.store.storage import get_stored_messages, insert_messages
 from brokers.registry.models import Broker
 from dashboard.install.backup.backup_writer import write_backup_file
 from dashboard.install.backup.contents import BackupError

@@ -8,19 +8,19 @@ from django.core.management import CommandError
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.jobs.models import Job
-from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive.segments import delete_segments, write_segments
-from brokers.messages.archive.space import load_settings, update_settings
-from brokers.messages.archive.upkeep import merge_small_segments
-from brokers.messages.auto_scans.collecting.schedule import list_available_queues
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.messages.follow.collecting.schedule import list_available_queues
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.attachment import Attachment, save_attachment
+from brokers.messages.ledger.spec import Edit
+from brokers.messages.ledger.watch_state import Watch, serialize_watch
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place, ReplayEdit
-from brokers.messages.replay.attachment import Attachment, save_attachment
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.spec import Edit
-from brokers.messages.replay.watch.state import Watch, serialize_watch
-from brokers.messages.undo.copies import count_dropped_copies, list_jobs_with_unanswered_copies
-from brokers.messages.undo.eviction import UndoSpace
+from brokers.messages.sending.undo.eviction import UndoSpace
+from brokers.messages.store.contents import erase_messages
+from brokers.messages.store.segments import delete_segments, write_segments
+from brokers.messages.store.space import load_settings, update_settings
+from brokers.messages.store.undo_copies import count_dropped_copies, list_jobs_with_unanswered_copies
+from brokers.messages.store.upkeep import merge_small_segments
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection

@@ -17,7 +17,7 @@ REGISTERED = {f"{field.model}.{field.column}" for field in ENCRYPTED_FIELDS}
 DESTINATIONS = {
     "brokers/notifications/channels/services.py": ["alerts.Channel.sealed"],
     "brokers/messages/cipher.py": ["letters.Scan.sealed_key", "letters.ArchiveKey.sealed_key"],
-    "brokers/messages/replay/attachment.py": ["letters.ReplayEdit.sealed"],
+    "brokers/messages/ledger/attachment.py": ["letters.ReplayEdit.sealed"],
     "brokers/messages/migrations/0043_encrypt_archive.py": ["letters.ReplayEdit.sealed"],
     "brokers/jobs/uploads.py": ["jobs.UploadPart.sealed"],
     "brokers/registry/credentials.py": ["registry.Broker.sealed"],

@@ -3,7 +3,7 @@
 import pytest
 from django.db import connection, transaction
 
-from brokers.messages.archive.durable_commits import durable_commits
+from brokers.messages.store.durable_commits import durable_commits
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -12,7 +12,7 @@ from django.core.management import call_command
 
 from brokers.alerts.models import Rule
 from brokers.findings.models import SystemProblem
-from brokers.messages.archive.archiving import archive_messages
+from brokers.messages.jobs.archive.archiving import archive_messages
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.core.config.data_folder import BASE_DIR

@@ -11,7 +11,7 @@ from asgiref.sync import async_to_sync
 from django.core.management import call_command
 
 from brokers.alerts.evaluation.evaluate import evaluate_rules
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
 from brokers.metrics.registry import list_metrics
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.operations.table import OPERATIONS

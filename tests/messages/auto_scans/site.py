@@ -8,9 +8,9 @@ from django.db.models import F
 
 from brokers.core import clock
 from brokers.jobs.models import Job
-from brokers.messages.auto_scans import scheduler
-from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule, AutoScanSchedule
-from brokers.messages.scans.store import find_latest_scan
+from brokers.messages.follow import scheduler
+from brokers.messages.followed.models import AutoScanQueue, AutoScanRule, AutoScanSchedule
+from brokers.messages.index.store import find_latest_scan
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.claims import PollType, claim_poll

@@ -11,17 +11,17 @@ import pytest
 from brokers.jobs.models import Job
 from brokers.jobs.services import cancel_job, pause_job
 from brokers.jobs.worker import Worker
-from brokers.messages.archive import storage
-from brokers.messages.archive.contents import load_contents, read_content
-from brokers.messages.auto_scans.collecting import checks, job
-from brokers.messages.auto_scans.collecting.schedule import start_collecting
-from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.delivery_limit.permanent_policy import build_limit_policy_name
+from brokers.messages.follow.collecting import checks, job
+from brokers.messages.follow.collecting.schedule import start_collecting
+from brokers.messages.followed.models import CollectedQueue
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSettings, LedgerBatch, Place, QueueHold
-from brokers.messages.peek import peeking
-from brokers.messages.queues import facts
-from brokers.messages.reading.reader import Reader
-from brokers.messages.replay.spec import Target
+from brokers.messages.reading.consuming.reader import Reader
+from brokers.messages.reading.delivery_limit.permanent_policy import build_limit_policy_name
+from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.queues import facts
+from brokers.messages.store import storage
+from brokers.messages.store.contents import load_contents, read_content
 from dashboard.accounts.audit import ActionRefusedError, get_startup_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.messages.actions.messages import archive_messages
@@ -267,7 +267,7 @@ def test_a_turn_ends_for_a_peek_and_for_a_consumer(broker, site, slow_storage, m
 
 
 def test_a_long_queue_does_not_hold_up_arrivals_in_another(broker, site, slow_storage, monkeypatch):
-    monkeypatch.setattr("brokers.messages.auto_scans.collecting.schedule.RETRY_MS", 600_000)
+    monkeypatch.setattr("brokers.messages.follow.collecting.schedule.RETRY_MS", 600_000)
     site.declare("a.dlq", 3000)
     site.declare(QUEUE)
     confirm_collecting(site.broker, site.vhost, "a.dlq", QUEUE)
@@ -279,7 +279,7 @@ def test_a_long_queue_does_not_hold_up_arrivals_in_another(broker, site, slow_st
 
 
 def test_metrics_start_a_job_only_for_new_messages(broker, site, monkeypatch):
-    monkeypatch.setattr("brokers.messages.auto_scans.collecting.schedule._EMPTY_MS", 10**12)
+    monkeypatch.setattr("brokers.messages.follow.collecting.schedule._EMPTY_MS", 10**12)
     site.declare(QUEUE)
     confirm_collecting(site.broker, site.vhost, QUEUE)
     collect_now(site.broker)

@@ -3,8 +3,8 @@
 import psutil
 import pytest
 
-from brokers.messages.auto_scans import budget
-from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
+from brokers.messages.follow import budget
+from brokers.messages.followed.models import AutoScanQueue, AutoScanSchedule
 from tests.messages.auto_scans.site import Site
 from tests.support.messages.dead_letters import run_job_inline
 from tests.support.rabbitmq.broker_memory import NodeMemory

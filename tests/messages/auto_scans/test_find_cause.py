@@ -8,7 +8,7 @@ from brokers.core.clock import now_ms
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.findings.codes import Code
 from brokers.findings.models import Occurrence
-from brokers.messages.auto_scans.models import AutoScanRule
+from brokers.messages.followed.models import AutoScanRule
 from brokers.messages.models import Scan, ScanGroup
 from brokers.problems.tracking import record_new_and_resolved_problems
 from dashboard.accounts.models import Role

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.auto_scans.collected import is_collected, load_collected_counts
+from brokers.messages.followed.collected import is_collected, load_collected_counts
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.queries.auto_scans import build_follow_url
 from tests.messages.pages.test_queue_page import client_of

@@ -8,12 +8,13 @@ import pytest
 
 from brokers.jobs import worker
 from brokers.jobs.models import Job
-from brokers.messages.auto_scans import give_way, read
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.queues.facts import get_api_as_management_user
+from brokers.messages.follow import read
+from brokers.messages.followed import give_way
+from brokers.messages.jobs.peek.job import start_scan
+from brokers.messages.ledger.spec import Target
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.reading.read_decision import plan_peek
-from brokers.messages.replay.spec import Target
-from brokers.messages.scans.job import start_scan
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import get_startup_actor

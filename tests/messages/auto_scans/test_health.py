@@ -5,7 +5,7 @@ import time
 import pytest
 
 from brokers.core import clock
-from brokers.messages.auto_scans import read, scheduler
+from brokers.messages.follow import read, scheduler
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

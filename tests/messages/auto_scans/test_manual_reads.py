@@ -7,10 +7,10 @@ import pytest
 from brokers.jobs import running_job, worker
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.jobs.services import cancel_job
-from brokers.messages.peek import peeking
+from brokers.messages.jobs.peek.job import start_scan
+from brokers.messages.jobs.peek.sources import read_queue
+from brokers.messages.reading.peek import peeking
 from brokers.messages.reading.read_decision import PeekRefusedError
-from brokers.messages.scans.job import start_scan
-from brokers.messages.scans.sources import read_queue
 from tests.messages.auto_scans.site import Site
 from tests.support.messages.dead_letters import replay
 

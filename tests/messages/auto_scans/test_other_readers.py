@@ -4,13 +4,13 @@ import pika
 import pytest
 
 from brokers.detection.detectors.stopped_collecting import DETECTOR
-from brokers.messages.auto_scans.collecting import checks, clients, monitor
-from brokers.messages.auto_scans.collecting.monitor import check_collected_queues
-from brokers.messages.auto_scans.collecting.session import Session
-from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
+from brokers.messages.follow.collecting import checks, clients, monitor
+from brokers.messages.follow.collecting.monitor import check_collected_queues
+from brokers.messages.follow.collecting.session import Session
+from brokers.messages.followed.models import AutoScanSchedule, CollectedQueue
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchiveSettings
-from brokers.messages.peek import peeking
-from brokers.messages.replay.spec import Target
+from brokers.messages.reading.peek import peeking
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.auto_scans.site import Site
 from tests.messages.auto_scans.test_collecting import QUEUE, get_reason, read_archive, wait_for_depth

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, Polling, compare_counters
-from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.follow.collecting.read_counters import CERTAIN_POLLS, Polling, compare_counters
+from brokers.messages.followed.models import CollectedQueue
 from brokers.rabbitmq.management.links import ShovelParameter, build_shovel_links
 from brokers.rabbitmq.management.structs import MessageStats
 

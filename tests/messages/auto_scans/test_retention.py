@@ -4,8 +4,8 @@ import pytest
 
 from brokers.core.clock import DAY_MS, HOUR_MS
 from brokers.detection.detectors.stopped_collecting import DETECTOR
-from brokers.messages.auto_scans.collecting.monitor import check_collected_queues
-from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.follow.collecting.monitor import check_collected_queues
+from brokers.messages.followed.models import CollectedQueue
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_startup_actor

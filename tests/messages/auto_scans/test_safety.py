@@ -3,8 +3,8 @@
 import pytest
 
 from brokers.core import clock
-from brokers.messages.auto_scans import budget, safety, scheduler
-from brokers.messages.auto_scans.status import get_auto_scan_status
+from brokers.messages.follow import budget, safety, scheduler
+from brokers.messages.follow.status import get_auto_scan_status
 from tests.messages.auto_scans.site import Site
 from tests.support.messages.dead_letters import run_job_inline
 from tests.support.waiting import wait_until

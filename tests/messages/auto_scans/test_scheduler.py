@@ -4,9 +4,9 @@ import pytest
 
 from brokers.core import clock
 from brokers.jobs.models import Job
-from brokers.messages.auto_scans import budget, scheduler
-from brokers.messages.auto_scans.due_check import list_due_broker_ids
-from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule
+from brokers.messages.follow import budget, scheduler
+from brokers.messages.follow.due_check import list_due_broker_ids
+from brokers.messages.followed.models import AutoScanQueue, AutoScanRule
 from dashboard.accounts.models import AuditEntry
 from tests.messages.auto_scans.site import Site
 from tests.support.messages.dead_letters import enqueue_replay, run_job_inline

@@ -3,9 +3,9 @@
 import pytest
 from django.template import Context, Template
 
-from brokers.messages.auto_scans import safety
-from brokers.messages.auto_scans.models import AutoScanRule
-from brokers.messages.auto_scans.status import get_auto_scan_status
+from brokers.messages.follow import safety
+from brokers.messages.follow.status import get_auto_scan_status
+from brokers.messages.followed.models import AutoScanRule
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.pages.test_queue_page import client_of

@@ -1,6 +1,6 @@
 """Marks a queue as collected, without running the collector."""
 
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.registry.models import Broker
 
 

@@ -11,10 +11,10 @@ from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.findings.endings import End, find_endings
 from brokers.findings.models import DetectorRecord
 from brokers.findings.storage import load_findings
-from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive.storage import insert_messages
-from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
+from brokers.messages.follow.poll_metrics import add_collected_metrics
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.store.contents import erase_messages
+from brokers.messages.store.storage import insert_messages
 from brokers.metrics.consumer_states.pace_store import load_learned_paces
 from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.exits.readings import COUNTERS

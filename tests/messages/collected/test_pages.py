@@ -11,9 +11,9 @@ from django.test import Client
 from django.urls import reverse
 
 from brokers.core.clock import now_ms
-from brokers.messages.archive.archiving import archive_messages
-from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
+from brokers.messages.follow.poll_metrics import add_collected_metrics
+from brokers.messages.followed.models import CollectedQueue
+from brokers.messages.jobs.archive.archiving import archive_messages
 from brokers.messages.models import Scan
 from brokers.metrics.series.codec import decode_snapshot, encode_snapshot
 from brokers.metrics.series.metrics import Kind

@@ -7,11 +7,11 @@ import pika
 import pytest
 from django.core.management import CommandError
 
-from brokers.messages.archive import archiving
-from brokers.messages.archive.safety_copies import store_safety_copies
-from brokers.messages.archive.storage import get_messages_with_content, get_stored_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import MASK
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.store.safety_copies import store_safety_copies
+from brokers.messages.store.storage import get_messages_with_content, get_stored_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import NONE
 from brokers.registry.models import Broker

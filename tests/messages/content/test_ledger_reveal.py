@@ -7,9 +7,9 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import create_job
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import MASK
+from brokers.messages.ledger.ledger import Entry, MessageOutcome, log_message_batch
+from brokers.messages.ledger.spec import REPLAY, Spec, Target, serialize_replay_spec
 from brokers.messages.models import ArchiveSegment
-from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome, log_message_batch
-from brokers.messages.replay.spec import REPLAY, Spec, Target, serialize_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Permission, Role
 from tests.messages.content.test_planted_secret import make_operator

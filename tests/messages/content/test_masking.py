@@ -13,9 +13,9 @@ import zstandard
 
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.failure_details import extract_failure_details
 from brokers.messages.content.masking.presets import DEFAULT_RULES
 from brokers.messages.content.reading import MASK, Content
-from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json

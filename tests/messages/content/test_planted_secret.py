@@ -23,10 +23,10 @@ from django.core.management import call_command
 from django.test import Client
 
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.archive import archiving
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
-from brokers.messages.replay.spec import MessageSelection, Target
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import get_command_line_actor

@@ -8,12 +8,12 @@ import pika
 import pytest
 from django.template.loader import render_to_string
 
-from brokers.messages.archive import archiving
 from brokers.messages.content.masking.rules import Rules
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.content.settings import ContentSettings, load_trace_url_template
 from brokers.messages.content.trace_links import TraceTemplateError, build_trace_url, validate_trace_template
+from brokers.messages.jobs.archive import archiving
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from brokers.messages.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.facts import fetch_queue_info
 from brokers.metrics.consumer_states import state
 from brokers.metrics.consumer_states.queue_trends import QueuePoll, QueueTrends
 from brokers.metrics.series.metrics import Kind

@@ -7,7 +7,7 @@ from django.test import Client
 from django.urls import reverse
 
 from brokers.jobs.models import Job
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role

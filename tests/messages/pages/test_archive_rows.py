@@ -7,12 +7,13 @@ import pytest
 
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.archive import archiving, storage
-from brokers.messages.archive.notes import ArchiveNote
-from brokers.messages.archive.space import count_messages_by_queue, update_settings
-from brokers.messages.delivery_limit import interrupted_reads
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchiveSegment, ReplayEdit
-from brokers.messages.replay.spec import Target
+from brokers.messages.reading.delivery_limit import interrupted_reads
+from brokers.messages.store import storage
+from brokers.messages.store.notes import ArchiveNote
+from brokers.messages.store.space import count_messages_by_queue, update_settings
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role

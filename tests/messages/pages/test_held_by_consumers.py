@@ -2,9 +2,9 @@
 
 import pytest
 
-from brokers.messages.queues.unacked import count_unacked_messages
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.spec import Spec
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.ledger.spec import Spec
+from brokers.messages.reading.queues.unacked import count_unacked_messages
 from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role

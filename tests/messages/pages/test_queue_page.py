@@ -9,10 +9,10 @@ from django.test import Client
 
 from brokers.core.clock import now_ms
 from brokers.jobs import services as jobs
+from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.models import ArchivedMessage, QueueHold
-from brokers.messages.queues import facts
+from brokers.messages.reading.queues import facts
 from brokers.messages.reading.read_decision import plan_peek
-from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.messages.pages.conftest import register_queue

@@ -7,11 +7,12 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import Job
-from brokers.messages.archive import archiving, safety_copies
 from brokers.messages.content.models import MaskingRule
+from brokers.messages.index.archive import list_archives
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.replay.spec import Target
-from brokers.messages.scans.archive import list_archives
+from brokers.messages.store import safety_copies
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role

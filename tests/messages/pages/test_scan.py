@@ -2,19 +2,19 @@
 
 import pytest
 
-from brokers.messages import groups
+from brokers.messages.content import grouping
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.peek import filtering as scanning
-from brokers.messages.peek.filtering import (
+from brokers.messages.reading.peek import filtering as scanning
+from brokers.messages.reading.peek.filtering import (
     MOST_GROUPS,
     FailureGroupCounter,
     PeekFilter,
     group_peeked_messages,
     peek_and_group_messages,
 )
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.peek.planning import QueueProperties, build_peek_plan
-from brokers.messages.peek.report import PeekedMessage, PeekReport
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.peek.report import PeekedMessage, PeekReport
+from brokers.messages.reading.queues.planning import QueueProperties, build_peek_plan
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
@@ -95,7 +95,7 @@ def test_scan_leaves_messages_in_the_queue(broker: TestBroker, vhost: str) -> No
     (group,) = found.groups
     assert (group.count, found.peek.count, len(found.messages)) == (300, 300, 20)
     assert [one.raw.body for one in peek_queue(here, vhost, "dlq", 1000).messages] == bodies
-    assert group.key == groups.compute_group((first := _delivery(found.messages[0])).properties, first.body).key
+    assert group.key == grouping.compute_group((first := _delivery(found.messages[0])).properties, first.body).key
     # Filter by text and request the second page.
     found = peek_and_group_messages(here, vhost, "dlq", 1000, which=PeekFilter("29", skip=3, keep=5))
     assert (found.peek.count, found.matching, found.groups[0].count) == (300, 13, 13)

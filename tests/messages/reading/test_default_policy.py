@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.messages.delivery_limit import requeue_rules
-from brokers.messages.peek.planning import CrashProtection
+from brokers.messages.reading.queues import requeue_rules
+from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.messages.reading.read_decision import decide_read, is_raised_limit_allowed
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry

@@ -7,11 +7,11 @@ import time
 import pytest
 
 from brokers.core import clock
-from brokers.messages.archive.storage import get_stored_messages
-from brokers.messages.auto_scans import read
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.reading.queue_lock import release_abandoned_locks
+from brokers.messages.follow import read
+from brokers.messages.reading.lock_cleanup import release_abandoned_locks
+from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.reading.read_decision import decide_read
+from brokers.messages.store.storage import get_stored_messages
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.auto_scans.site import build_body

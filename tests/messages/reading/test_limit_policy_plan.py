@@ -2,8 +2,8 @@
 
 import pytest
 
-from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
-from brokers.messages.queues.facts import QueueInfo, build_queue_properties
+from brokers.messages.reading.delivery_limit.permanent_policy import plan_limit_policy
+from brokers.messages.reading.queues.facts import QueueInfo, build_queue_properties
 from brokers.rabbitmq.management.structs import Policy, Queue
 from brokers.rabbitmq.policies.policy import does_pattern_match_name
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy

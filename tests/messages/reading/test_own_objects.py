@@ -4,9 +4,9 @@ import pytest
 from django.urls import reverse
 from django.utils.html import escape
 
-from brokers.messages.peek.planning import CrashProtection
-from brokers.messages.queues.facts import fetch_queue_info
 from brokers.messages.reading.queue_lock import lock_queue
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.rabbitmq.definitions.comparison import Target, compare_definitions
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role

@@ -8,9 +8,9 @@ from django.utils.module_loading import import_string
 
 from brokers.core import clock
 from brokers.messages.models import UnlimitedQueue
-from brokers.messages.peek.planning import CrashProtection
-from brokers.messages.queues.facts import fetch_queue_info
 from brokers.messages.reading.queue_lock import lock_queue
+from brokers.messages.reading.queues.facts import fetch_queue_info
+from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.rabbitmq.policies import policy as policy_table
 from dashboard.accounts.models import AuditEntry
 from dashboard.schedule import TASKS

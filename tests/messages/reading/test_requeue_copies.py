@@ -5,15 +5,15 @@ import time
 import pytest
 
 from brokers.core import clock
-from brokers.messages.archive import storage
-from brokers.messages.archive.safety_copies import get_safety_copies
-from brokers.messages.delivery_limit import requeue_copies
-from brokers.messages.delivery_limit.requeue_verdicts import settle_requeue_copies
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.queues import facts
-from brokers.messages.reading.memory_budget import REORDERED
-from brokers.messages.replay.spec import MessageSelection, Target
+from brokers.messages.reading.consuming import requeue_copies
+from brokers.messages.reading.consuming.memory_budget import REORDERED
+from brokers.messages.reading.delivery_limit.requeue_verdicts import settle_requeue_copies
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.queues import facts
+from brokers.messages.store import storage
+from brokers.messages.store.safety_copies import get_safety_copies
 from tests.messages.auto_scans.site import build_body, poll_now
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.reading.conftest import COUNT, Incident
@@ -180,7 +180,7 @@ def test_read_stops_when_the_disk_is_almost_full(incident, monkeypatch):
     lift_limit(incident)
     monkeypatch.setattr(requeue_copies, "_BATCH", 1)
     monkeypatch.setattr(requeue_copies, "is_disk_low", lambda: True)
-    monkeypatch.setattr("brokers.messages.peek.peeking.WINDOW", 5)
+    monkeypatch.setattr("brokers.messages.reading.peek.peeking.WINDOW", 5)
     report = peek(incident)
     assert (report.count < COUNT, "Free up disk space" in report.fewer) == (True, True)
     incident.wait_until_ready("dead")

@@ -7,7 +7,7 @@ import pytest
 
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.models import MemoryReservation
-from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.reading.peek.peeking import peek_queue
 from dashboard.accounts.models import Role
 from tests.messages.pages.conftest import register_queue
 from tests.support.builders import make_user

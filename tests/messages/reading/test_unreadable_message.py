@@ -7,12 +7,12 @@ from pika.exceptions import ConnectionClosedByBroker
 
 from brokers.core import clock
 from brokers.detection.detectors import disappearances
-from brokers.messages.auto_scans.status import get_auto_scan_status
+from brokers.messages.follow.status import get_auto_scan_status
+from brokers.messages.jobs.replay import run
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.reading import queue_lock
-from brokers.messages.replay import run
-from brokers.messages.replay.spec import Target
+from brokers.messages.reading import lock_cleanup
+from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.rabbitmq.amqp10 import codec, session
 from brokers.rabbitmq.errors import BrokerError
 from dashboard.accounts.models import AuditEntry
@@ -73,7 +73,7 @@ def test_replay_stops_after_two_attempts_and_keeps_the_messages(incident, fill):
     # The queue's own policy sets the limit, so an operator policy can't lift it.
     assert "remove it before another client requeues" in job.detail
     incident.wait_until_ready(QUEUE)
-    queue_lock.release_abandoned_locks()
+    lock_cleanup.release_abandoned_locks()
     assert not [name for name in incident.fetch_policies() if name.startswith("no-delivery-limit")]
 
 
@@ -84,7 +84,7 @@ def test_operator_policy_protects_the_messages_of_interrupted_reads(incident, fi
     fill(incident, {})
     assert f"no-delivery-limit-{QUEUE}" in replay_to_work(incident).detail
     assert AuditEntry.objects.filter(action="policy_copy.keep").exists()
-    queue_lock.release_abandoned_locks()
+    lock_cleanup.release_abandoned_locks()
     sync(incident)
     for _ in range(21):
         consumer = incident.server.connect(incident.vhost).channel()
@@ -99,7 +99,7 @@ def test_messages_left_in_a_safety_queue_are_a_problem(incident, fill):
     fill(incident, {"x-delivery-limit": 1})
     job = replay_to_work(incident)
     assert job.state == "failed"
-    wait_until(lambda: queue_lock.release_abandoned_locks() and incident.list_problems(), 60, "there is a problem")
+    wait_until(lambda: lock_cleanup.release_abandoned_locks() and incident.list_problems(), 60, "there is a problem")
     queues = incident.server.api("GET", f"queues/{incident.vhost}")
     [safety] = [queue["name"] for queue in queues if queue["name"].startswith("warren.safety.")]
     [problem] = incident.list_problems()
@@ -110,7 +110,7 @@ def test_messages_left_in_a_safety_queue_are_a_problem(incident, fill):
 
     body = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
     incident.server.api("POST", f"queues/{incident.vhost}/{safety}/get", body, expect=(500,))
-    wait_until(lambda: not queue_lock.release_abandoned_locks(), 60, "the safety queue is gone")
+    wait_until(lambda: not lock_cleanup.release_abandoned_locks(), 60, "the safety queue is gone")
     assert ArchivedMessage.objects.count() + incident.count(QUEUE)[0] == 9
     assert (incident.list_problems(), set(incident.fetch_policies())) == ([], {"defaults"})
 

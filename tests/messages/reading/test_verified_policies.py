@@ -4,12 +4,13 @@ import pytest
 from django.urls import reverse
 
 from brokers.core import clock
-from brokers.messages.archive.storage import get_stored_messages
-from brokers.messages.delivery_limit import requeue_rules, safety_net
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.ledger.spec import Spec
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek.peeking import peek_queue
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.spec import Spec
+from brokers.messages.reading.delivery_limit import safety_net
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.queues import requeue_rules
+from brokers.messages.store.storage import get_stored_messages
 from brokers.rabbitmq.policies import policy as policy_table
 from tests.messages.auto_scans.site import build_body
 from tests.messages.reading.conftest import COUNT

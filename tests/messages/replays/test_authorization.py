@@ -10,9 +10,9 @@ from unittest.mock import patch
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.archive import storage
+from brokers.messages.ledger.spec import REPLAY
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.spec import REPLAY
+from brokers.messages.store import storage
 from brokers.rabbitmq.amqp.channel import Delivery
 from dashboard.accounts import audit, guards
 from dashboard.accounts.models import AuditEntry, Grant, Permission, Role

@@ -9,7 +9,7 @@ from django.core.management import CommandError, call_command
 
 import brokers.core.clock
 from brokers.jobs.models import Job
-from brokers.messages.replay.watch.follow_up import run_due_checks
+from brokers.messages.jobs.replay.follow_up import run_due_checks
 from dashboard.accounts.models import AuditEntry
 from tests.support.messages.dead_letters import enqueue_replay, register_test_broker
 from tests.support.messages.outcomes import Application, expire_numbers

@@ -6,10 +6,10 @@ import re
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.archive import archiving
-from brokers.messages.archive.notes import Doubt
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.sources.queue_source import QueueSource
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.sources.queue_source import QueueSource
+from brokers.messages.store.notes import Doubt
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user

@@ -5,7 +5,7 @@ from pprint import pformat
 import msgspec
 import pytest
 
-from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.ledger.spec import parse_replay_spec
 from dashboard.integrations.cli import client
 from tests.messages.replays.interfaces import Interfaces
 from tests.support.messages.consumers import is_consumer_listed, run_consumer

@@ -4,9 +4,9 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay.recovery import doubt_decisions, ledger
-from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
-from brokers.messages.replay.spec import REPLAY, Spec, Target, UnconfirmedMessages, serialize_replay_spec
+from brokers.messages.ledger import doubt_decisions, ledger
+from brokers.messages.ledger.ledger import Entry, MessageOutcome
+from brokers.messages.ledger.spec import REPLAY, Spec, Target, UnconfirmedMessages, serialize_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.support.builders import make_broker, make_user

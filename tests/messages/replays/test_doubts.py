@@ -13,14 +13,14 @@ from django.test import Client
 
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.content.models import MaskingRule
+from brokers.messages.jobs.replay import run
+from brokers.messages.ledger import doubt_log, ledger
+from brokers.messages.ledger.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
+from brokers.messages.ledger.ledger import Entry, MessageOutcome
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, LedgerBatch
-from brokers.messages.replay import run
-from brokers.messages.replay.recovery import doubt_log, ledger
-from brokers.messages.replay.recovery.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
-from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
-from brokers.messages.replay.sending import mover
-from brokers.messages.replay.sending.batch_publisher import BatchPublisher
-from brokers.messages.replay.spec import Target
+from brokers.messages.sending.loop import mover
+from brokers.messages.sending.loop.batch_publisher import BatchPublisher
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role

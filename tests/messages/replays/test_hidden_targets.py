@@ -7,10 +7,10 @@ from django.test import Client
 
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import BusyError, create_job
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
-from brokers.messages.replay.replay_job import build_queue_lock_key, start_replay
-from brokers.messages.replay.spec import REPLAY, Spec, Target, serialize_replay_spec
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.ledger import Entry, MessageOutcome
+from brokers.messages.ledger.replay_job import build_queue_lock_key, start_replay
+from brokers.messages.ledger.spec import REPLAY, Spec, Target, serialize_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role, User
 from tests.shell.api.conftest import make_api_client

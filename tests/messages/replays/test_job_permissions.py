@@ -4,7 +4,7 @@ import pytest
 from django.urls import reverse
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay.spec import Target, UnconfirmedMessages
+from brokers.messages.ledger.spec import Target, UnconfirmedMessages
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user

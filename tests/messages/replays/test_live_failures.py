@@ -6,17 +6,17 @@ import pytest
 
 from brokers.jobs.models import Job
 from brokers.jobs.services import resume_job
-from brokers.messages.archive.storage import get_stored_messages
-from brokers.messages.auto_scans.collecting import job as collecting_job
-from brokers.messages.auto_scans.collecting.schedule import start_collecting
-from brokers.messages.auto_scans.models import AutoScanRule
-from brokers.messages.auto_scans.scheduler import start_next_scan
+from brokers.messages.follow.collecting import job as collecting_job
+from brokers.messages.follow.collecting.schedule import start_collecting
+from brokers.messages.follow.scheduler import start_next_scan
+from brokers.messages.followed.models import AutoScanRule
+from brokers.messages.index.store import get_usable_scans
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchiveSettings, RepeatFailure
-from brokers.messages.peek import peeking
-from brokers.messages.replay.spec import Target
-from brokers.messages.replay.watch import collecting, failures
-from brokers.messages.replay.watch.repeat_failures import delete_old_failures
-from brokers.messages.scans.store import get_usable_scans
+from brokers.messages.reading.peek import peeking
+from brokers.messages.sending.watch import collecting, failures
+from brokers.messages.sending.watch.repeat_failures import delete_old_failures
+from brokers.messages.store.storage import get_stored_messages
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.messages.actions.auto_scans import load_rule, save_rule

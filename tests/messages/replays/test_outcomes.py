@@ -6,11 +6,10 @@ import pika
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.replay.recovery import crash_loss
-from brokers.messages.replay.spec import MessageSelection, Target
-from brokers.messages.replay.watch import failures
-from brokers.messages.scans.job import start_scan
-from brokers.messages.scans.store import find_latest_scan
+from brokers.messages.index.store import find_latest_scan
+from brokers.messages.jobs.peek.job import start_scan
+from brokers.messages.ledger.spec import MessageSelection, Target
+from brokers.messages.sending.watch import crash_loss, failures
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.messages.queries.recent_replays import list_unsuccessful_replays

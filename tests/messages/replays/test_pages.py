@@ -8,7 +8,7 @@ from django.test import Client
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.core.time_zone import parse_time_zone

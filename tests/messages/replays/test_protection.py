@@ -4,9 +4,9 @@ import pika
 import pytest
 
 from brokers.jobs.services import resume_job
-from brokers.messages.replay.spec import Target
-from brokers.messages.replay.watch import monitor
-from brokers.messages.replay.watch.queues import QueueMeter
+from brokers.messages.ledger.spec import Target
+from brokers.messages.sending.watch import monitor
+from brokers.messages.sending.watch.queues import QueueMeter
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from tests.brokers.messages.test_replay_failures import running
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline

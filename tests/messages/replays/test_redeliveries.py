@@ -8,8 +8,8 @@ import pika
 import pytest
 from django.test import Client
 
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.scans.job import refresh_scan
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
 from tests.messages.pages.conftest import register_queue

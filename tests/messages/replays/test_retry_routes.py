@@ -13,10 +13,10 @@ from django.db import connection as database
 from brokers.access.usage.models import Observation
 from brokers.access.usage.operations import UsageOperation
 from brokers.jobs.models import Job
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.routing.choices import RETRIES, save_choice
-from brokers.messages.replay.routing.consumers import fetch_consumers
-from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.messages.ledger import ledger
+from brokers.messages.sending.routing.choices import RETRIES, save_choice
+from brokers.messages.sending.routing.consumers import fetch_consumers
+from brokers.messages.store.undo_copies import summarize_undo_copies
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.registry.connections import get_amqp_address
 from dashboard.accounts.models import AuditEntry

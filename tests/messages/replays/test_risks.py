@@ -5,10 +5,10 @@ import pytest
 
 from brokers.detection.registry import get_detectors
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.archive.safety_copies import get_safety_copies
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.store.safety_copies import get_safety_copies
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.registry.connections import get_amqp_address
 from dashboard.messages.queries.group_list import build_group_rows

@@ -11,11 +11,11 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import LIVE, Job, JobAttachment
-from brokers.messages.archive import archiving
 from brokers.messages.content.models import MaskingRule
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, ReplayEdit, Scan
-from brokers.messages.reading import reader
-from brokers.messages.scans.selection import Selection, select_messages
+from brokers.messages.reading.consuming import reader
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role

@@ -7,13 +7,13 @@ from django.db import OperationalError, connection
 
 from brokers.jobs.models import Job
 from brokers.jobs.services import BusyError, cancel_job
-from brokers.messages.archive import archiving
+from brokers.messages.index.store import get_scan_id
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.sources.archive_source import ArchiveSource
+from brokers.messages.ledger.replay_job import start_replay
+from brokers.messages.ledger.spec import MessageSelection, Spec, Target
 from brokers.messages.models import Scan
-from brokers.messages.peek import peeking
-from brokers.messages.replay.replay_job import start_replay
-from brokers.messages.replay.sources.archive_source import ArchiveSource
-from brokers.messages.replay.spec import MessageSelection, Spec, Target
-from brokers.messages.scans.store import get_scan_id
+from brokers.messages.reading.peek import peeking
 from tests.messages.replays.dialogs import open_replay_dialog
 from tests.messages.replays.test_undo import discard, open_job
 from tests.support.builders import make_broker

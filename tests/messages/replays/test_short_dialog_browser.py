@@ -6,7 +6,7 @@ import pika
 import pytest
 from playwright.sync_api import expect
 
-from brokers.messages.replay.routing.choices import RETRIES, save_choice
+from brokers.messages.sending.routing.choices import RETRIES, save_choice
 from tests.messages.replays.test_selections import url
 from tests.messages.replays.test_undo import run_job
 from tests.shell.test_accessibility_browser import find_axe_violations

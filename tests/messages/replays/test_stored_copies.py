@@ -7,12 +7,12 @@ import pytest
 
 from brokers.detection.registry import get_detectors
 from brokers.jobs.models import Job
+from brokers.messages.index.attempts import count_returned_originals
+from brokers.messages.ledger.attachment import Attachment
+from brokers.messages.ledger.replay_job import start_replay
+from brokers.messages.ledger.spec import Edit, MessageSelection, Spec
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Scan
-from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.replay_job import start_replay
-from brokers.messages.replay.spec import Edit, MessageSelection, Spec
-from brokers.messages.undo.attempts import count_returned_originals
-from brokers.messages.undo.copies import iter_undo_copies
+from brokers.messages.store.undo_copies import iter_undo_copies
 from dashboard.accounts.models import Role
 from dashboard.messages.queries.group_list import build_group_rows
 from tests.messages.auto_scans.site import poll_now

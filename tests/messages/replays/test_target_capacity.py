@@ -7,7 +7,7 @@ import pika
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.replay.watch.state import load_watch
+from brokers.messages.ledger.watch_state import load_watch
 from tests.messages.replays.test_retry_routes import run_replay
 from tests.messages.replays.test_undo import run_job
 from tests.support.messages.dead_letters import Shop

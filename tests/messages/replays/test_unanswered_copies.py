@@ -8,17 +8,17 @@ from brokers.core.batch_delete import KEEPS_MS
 from brokers.core.clock import DAY_MS, now_ms
 from brokers.jobs.models import Job
 from brokers.jobs.tasks import tidy
-from brokers.messages.archive import archiving
-from brokers.messages.archive.space import update_settings
-from brokers.messages.archive.upkeep import maintain_archive
+from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchiveSegment
-from brokers.messages.replay.preparing.intake import MessageIntake
-from brokers.messages.undo.copies import (
+from brokers.messages.sending.loop.intake import MessageIntake
+from brokers.messages.store.space import update_settings
+from brokers.messages.store.undo_copies import (
     KEPT_MS,
     list_jobs_with_unanswered_copies,
     release_unanswered_copies,
     summarize_undo_copies,
 )
+from brokers.messages.store.upkeep import maintain_archive
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.messages.actions.put_back import start_put_back
 from tests.messages.replays.test_undo import open_job, run_job

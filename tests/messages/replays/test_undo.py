@@ -4,17 +4,18 @@ import pytest
 
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.archive import archiving, safety_copies, storage
-from brokers.messages.archive.contents import read_content
-from brokers.messages.archive.notes import ArchiveNote, Doubt
-from brokers.messages.archive.space import count_messages_by_queue, update_settings
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.messages.followed.models import AutoScanRule, CollectedQueue
+from brokers.messages.index.index import load_index
+from brokers.messages.index.segments import iter_messages
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.doubt_decisions import start_job_for_unconfirmed_messages
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchiveSegment, FailureGroup
-from brokers.messages.replay.recovery.doubt_decisions import start_job_for_unconfirmed_messages
-from brokers.messages.replay.spec import Target
-from brokers.messages.replay.watch.queues import count_removed_messages
-from brokers.messages.scans.index import load_index
-from brokers.messages.scans.segments import iter_messages
+from brokers.messages.sending.watch.queues import count_removed_messages
+from brokers.messages.store import safety_copies, storage
+from brokers.messages.store.contents import read_content
+from brokers.messages.store.notes import ArchiveNote, Doubt
+from brokers.messages.store.space import count_messages_by_queue, update_settings
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.accounts.models import AuditEntry, Role

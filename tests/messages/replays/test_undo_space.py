@@ -6,15 +6,16 @@ import pytest
 
 from brokers.core import clock
 from brokers.jobs.models import JobState
-from brokers.messages.archive import archiving, space, storage
-from brokers.messages.archive.segments import write_segments
-from brokers.messages.archive.space import measure_undo_space, update_settings
-from brokers.messages.replay.spec import Target
-from brokers.messages.replay.state import load_state
-from brokers.messages.replay.watch.state import Watch, serialize_watch
-from brokers.messages.undo import writer
-from brokers.messages.undo.availability import UndoOffer, forecast_undo_space
-from brokers.messages.undo.copies import KEPT_MS, count_dropped_copies, iter_undo_copies, summarize_undo_copies
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.state import load_state
+from brokers.messages.ledger.watch_state import Watch, serialize_watch
+from brokers.messages.sending.undo import writer
+from brokers.messages.sending.undo.availability import UndoOffer, forecast_undo_space
+from brokers.messages.store import space, storage
+from brokers.messages.store.segments import write_segments
+from brokers.messages.store.space import measure_undo_space, update_settings
+from brokers.messages.store.undo_copies import KEPT_MS, count_dropped_copies, iter_undo_copies, summarize_undo_copies
 from brokers.rabbitmq.amqp.channel import Delivery
 from tests.messages.replays.test_undo import discard, open_job, run_job
 from tests.support.builders import make_broker

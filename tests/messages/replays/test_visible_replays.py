@@ -3,7 +3,7 @@
 import pytest
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay.spec import REPLAY
+from brokers.messages.ledger.spec import REPLAY
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.messages.queries.replays.visible_replays import get_visible_replay

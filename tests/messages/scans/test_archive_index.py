@@ -11,21 +11,21 @@ import pytest
 from brokers.core import clock
 from brokers.core.due_queries import has_rows
 from brokers.jobs.models import Job
-from brokers.messages.archive.contents import erase_messages, read_content
-from brokers.messages.archive.storage import get_stored_messages, insert_messages
 from brokers.messages.content.models import FailureMapping, MaskingRule
+from brokers.messages.index import analysis, store
+from brokers.messages.index.archive_index import arrivals, departures, update
+from brokers.messages.index.archive_index.due_check import CHANGED_ARCHIVES
+from brokers.messages.index.fields import load_columns, summarize_fields
+from brokers.messages.index.index import load_index
+from brokers.messages.index.segments import iter_scanned_messages
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.index.variants import count_variants
+from brokers.messages.jobs.erase.peeks import erase_from_scans
+from brokers.messages.jobs.peek.job import ScanOutdatedError, refresh_scan
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
-from brokers.messages.replay.spec import Target
-from brokers.messages.scans import analysis, store
-from brokers.messages.scans.archive_index import arrivals, departures, update
-from brokers.messages.scans.archive_index.due_check import CHANGED_ARCHIVES
-from brokers.messages.scans.erasure import erase_from_scans
-from brokers.messages.scans.fields import load_columns, summarize_fields
-from brokers.messages.scans.index import load_index
-from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
-from brokers.messages.scans.segments import iter_scanned_messages
-from brokers.messages.scans.selection import Selection, select_messages
-from brokers.messages.scans.variants import count_variants
+from brokers.messages.store.contents import erase_messages, read_content
+from brokers.messages.store.storage import get_stored_messages, insert_messages
 from brokers.messages.tasks import tidy_scans
 from brokers.rabbitmq.amqp.channel import Delivery
 from tests.support.builders import make_broker

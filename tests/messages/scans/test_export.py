@@ -6,9 +6,9 @@ import sys
 import pytest
 from django.core.management import call_command
 
-from brokers.messages.archive import archiving
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.models import MaskingRule
+from brokers.messages.jobs.archive import archiving
 from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.accounts.models import AuditEntry
 from tests.messages.pages.test_queue_page import build_queue_url

@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 from msgspec import msgpack
 
-from brokers.messages.scans.extract import extract_index_entry
-from brokers.messages.scans.fields import FieldCollector, select_distinctive_fields, summarize_fields
-from brokers.messages.scans.index import ScanIndex
-from brokers.messages.scans.records import RECORD
+from brokers.messages.index.extract import extract_index_entry
+from brokers.messages.index.fields import FieldCollector, select_distinctive_fields, summarize_fields
+from brokers.messages.index.index import ScanIndex
+from brokers.messages.index.records import RECORD
 from dashboard.messages.queries.histogram import EventMarker, build_histogram
 from dashboard.messages.queries.stack_trace import collapse_library_frames
 from tests.messages.content.samples import build_content_reader, build_sample_message

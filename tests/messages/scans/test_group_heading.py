@@ -1,6 +1,6 @@
 """The headings that tell failure groups apart."""
 
-from brokers.messages.scans.index import GroupSummary
+from brokers.messages.index.index import GroupSummary
 
 REJECTED = "Rejected by a consumer"
 

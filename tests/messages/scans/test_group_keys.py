@@ -2,9 +2,9 @@
 
 import pytest
 
-from brokers.messages.archive import archiving
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.spec import MessageSelection, Target
 from tests.brokers.messages.test_messages_api import call, shop
 from tests.support.messages.archive import find_ids
 from tests.support.messages.dead_letters import enqueue_replay, run_job_inline

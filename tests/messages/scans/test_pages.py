@@ -6,8 +6,8 @@ from html import unescape
 import pytest
 from django.test import Client
 
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import Scan
-from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role

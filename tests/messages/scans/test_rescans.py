@@ -4,14 +4,14 @@ import random
 
 import pytest
 
-from brokers.messages.archive import archiving
+from brokers.messages.index import analysis, archive, draft
+from brokers.messages.index.index import load_index
+from brokers.messages.index.segments import iter_scanned_messages
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.peek.job import start_scan
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, GroupEvent, Scan
-from brokers.messages.replay.spec import Target
-from brokers.messages.scans import analysis, archive, draft
-from brokers.messages.scans.index import load_index
-from brokers.messages.scans.job import start_scan
-from brokers.messages.scans.segments import iter_scanned_messages
-from brokers.messages.scans.selection import Selection, select_messages
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.dead_letters import replay, run_job_inline
 from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, scan_queue

@@ -2,10 +2,10 @@
 
 import pytest
 
-from brokers.messages.archive import archiving
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.replay.spec import MessageSelection, Target
-from brokers.messages.scans.selection import Selection, select_messages
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.messages.dead_letters.conftest import build_dead_letter_queue

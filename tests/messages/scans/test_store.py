@@ -11,11 +11,11 @@ from pytest_django import Settings
 from brokers.jobs import worker
 from brokers.jobs.models import Job
 from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.index import analysis, store
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.jobs.peek.job import delete_old_scans, refresh_scan, start_scan
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import FailureGroup, Scan, ScanChunk, ScanGroup
-from brokers.messages.replay.spec import Target
-from brokers.messages.scans import analysis, store
-from brokers.messages.scans.job import delete_old_scans, refresh_scan, start_scan
-from brokers.messages.scans.selection import Selection, select_messages
 from brokers.registry.models import Broker
 from tests.messages.pages.conftest import register_queue
 from tests.support.messages.dead_letters import Shop, replay, run_job_inline

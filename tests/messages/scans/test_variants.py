@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.archive import archiving
-from brokers.messages.scans.variants import VariantFinder
+from brokers.messages.index.variants import VariantFinder
+from brokers.messages.jobs.archive import archiving
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.scans import publish_failures, run_replay_job, scan_queue
 from tests.support.warren.pages import Page

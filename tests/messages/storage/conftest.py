@@ -3,7 +3,7 @@ from collections.abc import Callable
 import pytest
 
 from brokers.core import clock
-from brokers.messages.archive import upkeep
+from brokers.messages.store import upkeep
 from brokers.registry.models import Broker
 from tests.support.builders import make_broker
 

@@ -13,13 +13,13 @@ import pytest
 import zstandard
 from django.db import connection
 
-from brokers.messages.archive import safety_copies, space
 from brokers.messages.files import spool
-from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.replay.attachment import Attachment, save_attachment
-from brokers.messages.replay.spec import Edit, Target
-from brokers.messages.scans.archive import list_archives, update_archive_scan
-from brokers.messages.scans.store import find_latest_scan
+from brokers.messages.index.archive import list_archives, update_archive_scan
+from brokers.messages.index.store import find_latest_scan
+from brokers.messages.ledger.attachment import Attachment, save_attachment
+from brokers.messages.ledger.spec import Edit, Target
+from brokers.messages.reading.peek.report import PeekedMessage
+from brokers.messages.store import safety_copies, space
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.install.backup.backup_writer import write_backup_file
 from tests.support.messages.archive import make_deliveries

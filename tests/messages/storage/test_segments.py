@@ -9,12 +9,13 @@ from django.test.utils import CaptureQueriesContext
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive import archiving, safety_copies, segments, space, storage, upkeep
-from brokers.messages.archive.contents import erase_messages, load_contents, read_content
 from brokers.messages.errors import ArchiveFullError, MessageGoneError
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.replay_job import start_replay
+from brokers.messages.ledger.spec import Spec
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
-from brokers.messages.replay.replay_job import start_replay
-from brokers.messages.replay.spec import Spec
+from brokers.messages.store import safety_copies, segments, space, storage, upkeep
+from brokers.messages.store.contents import erase_messages, load_contents, read_content
 from brokers.polling.disk import DiskSpace
 from dashboard.accounts.models import Role
 from dashboard.messages.actions.storage import delete_expired_messages

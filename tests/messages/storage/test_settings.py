@@ -8,8 +8,8 @@ from django.apps import apps
 from django.db import connection
 
 from brokers.core import clock
-from brokers.messages.archive import safety_copies, space
 from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.store import safety_copies, space
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.actions.storage import delete_expired_messages
 from tests.shell.api.conftest import make_api_client

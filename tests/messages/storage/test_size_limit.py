@@ -5,10 +5,10 @@ from contextlib import closing
 import pytest
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.archive import space
+from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek import peeking
-from brokers.messages.replay.spec import Target
+from brokers.messages.reading.peek import peeking
+from brokers.messages.store import space
 from tests.support.messages.archive import list_segment_bodies, read_body
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from brokers.core.clock import now_s
-from brokers.messages.archive.safety_copies import store_safety_copies
 from brokers.messages.content.models import MaskingRule
+from brokers.messages.store.safety_copies import store_safety_copies
 from brokers.messages.tap.firehose import TapTarget
 from brokers.rabbitmq.amqp.channel import Delivery
 from dashboard.accounts.audit import get_command_line_actor

@@ -9,7 +9,7 @@ from brokers.findings.system import list_system_problems
 from brokers.jobs.periodic import parts
 from brokers.jobs.periodic.runner import is_task_due, run_task
 from brokers.jobs.periodic.watchdog import check_running_tasks
-from brokers.messages.auto_scans.models import AutoScanQueue
+from brokers.messages.followed.models import AutoScanQueue
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.signals import snapshot_stored
 from brokers.notifications.delivery import courier

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
-from brokers.messages.queues.unacked import HOW_TO_FREE
+from brokers.messages.reading.queues.unacked import HOW_TO_FREE
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.compose import create_due_notifications
 from brokers.registry.details import QueueDetail

@@ -11,12 +11,12 @@ from brokers.alerts.models import Channel
 from brokers.core import clock
 from brokers.jobs import uploads
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive.segments import read_segment, write_segments
-from brokers.messages.archive.storage import insert_messages
+from brokers.messages.index import store
+from brokers.messages.ledger.attachment import Attachment, save_attachment
+from brokers.messages.ledger.spec import Edit
 from brokers.messages.models import ArchiveSegment, ReplayEdit, Scan, ScanChunk
-from brokers.messages.replay.attachment import Attachment, save_attachment
-from brokers.messages.replay.spec import Edit
-from brokers.messages.scans import store
+from brokers.messages.store.segments import read_segment, write_segments
+from brokers.messages.store.storage import insert_messages
 from brokers.notifications.channels.services import create_channel, decrypt_settings
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage

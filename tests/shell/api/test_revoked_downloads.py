@@ -8,8 +8,8 @@ import pytest
 from django.utils import timezone
 
 from brokers.jobs.services import create_job
-from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome, log_message_batch
-from brokers.messages.replay.spec import REPLAY, Spec, serialize_replay_spec
+from brokers.messages.ledger.ledger import Entry, MessageOutcome, log_message_batch
+from brokers.messages.ledger.spec import REPLAY, Spec, serialize_replay_spec
 from dashboard.accounts.api import streaming
 from dashboard.accounts.models import ApiToken, AuditEntry, Grant, User
 from tests.support.messages.dead_letters import Shop, register_test_broker

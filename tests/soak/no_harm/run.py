@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from brokers.messages.archive.safety_copies import REQUEUED
-from brokers.messages.delivery_limit.requeue_copies import PROOF_WITHIN_MS
+from brokers.messages.reading.consuming.requeue_copies import PROOF_WITHIN_MS
+from brokers.messages.store.safety_copies import REQUEUED
 from tests.soak.no_harm.application import Application
 from tests.soak.no_harm.disturbances import Operator
 from tests.soak.no_harm.judge import list_differences

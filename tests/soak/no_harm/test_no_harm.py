@@ -61,7 +61,7 @@ def get_broker(tmp_path_factory):
 def test_both_vhosts_end_with_the_same_messages(get_broker, version, seed, clock, monkeypatch, caplog, request):
     caplog.set_level("ERROR", "pika")
     broker, samples, rabbitmqctl = get_broker(version)
-    monkeypatch.setattr("brokers.messages.auto_scans.collecting.job.LINGER_S", 0)
+    monkeypatch.setattr("brokers.messages.follow.collecting.job.LINGER_S", 0)
     scenario = generate_scenario(seed, samples)
     with ExitStack() as stack:
 

@@ -13,8 +13,8 @@ from django.test import Client
 
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.periodic.runner import is_task_due, run_task
-from brokers.messages.archive.safety_copies import REQUEUED
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.store.safety_copies import REQUEUED
 from dashboard.accounts.rights import Role
 from dashboard.accounts.tokens import create_token
 from dashboard.messages.actions.tap_feed import TapFeed

@@ -5,10 +5,10 @@ from typing import Any
 
 from django.db.models import QuerySet
 
-from brokers.messages.archive.contents import load_contents, read_content
-from brokers.messages.archive.segments import read_segment
-from brokers.messages.archive.storage import insert_messages
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
+from brokers.messages.store.contents import load_contents, read_content
+from brokers.messages.store.segments import read_segment
+from brokers.messages.store.storage import insert_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import NONE
 from brokers.registry.models import Broker

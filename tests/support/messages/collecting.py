@@ -3,9 +3,9 @@
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.auto_scans.collecting import job
-from brokers.messages.auto_scans.collecting.schedule import start_collecting
-from brokers.messages.auto_scans.models import CollectedQueue, FollowMode
+from brokers.messages.follow.collecting import job
+from brokers.messages.follow.collecting.schedule import start_collecting
+from brokers.messages.followed.models import CollectedQueue, FollowMode
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import get_startup_actor

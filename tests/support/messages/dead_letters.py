@@ -13,7 +13,7 @@ import pika
 from brokers.jobs import services as jobs
 from brokers.jobs import worker
 from brokers.jobs.models import Job
-from brokers.messages.replay.spec import Spec, serialize_replay_spec
+from brokers.messages.ledger.spec import Spec, serialize_replay_spec
 from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput

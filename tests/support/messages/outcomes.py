@@ -9,9 +9,9 @@ from contextlib import contextmanager
 import pika
 from django.db import connections
 
-from brokers.messages.replay.replay_outcome import get_replay_result
-from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.replay.watch.follow_up import run_due_checks
+from brokers.messages.jobs.replay.follow_up import run_due_checks
+from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from tests.support.waiting import scale_timeout, wait_until
 
 

@@ -3,7 +3,8 @@
 import time
 from dataclasses import dataclass, field, replace
 
-from brokers.messages.peek.planning import (
+from brokers.messages.reading.queues.counts import fetch_queue_counts
+from brokers.messages.reading.queues.planning import (
     CrashProtection,
     PeekMethod,
     PeekPlan,
@@ -12,7 +13,6 @@ from brokers.messages.peek.planning import (
     build_peek_plan,
     can_requeue_safely,
 )
-from brokers.messages.queues.counts import fetch_queue_counts
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect

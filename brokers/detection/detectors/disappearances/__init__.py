@@ -10,7 +10,7 @@ from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.detectors.disappearances.events import Cause, Event, build_finding, merge_events
 from brokers.detection.detectors.disappearances.routine import skip_routine_events
-from brokers.messages.delivery_limit.interrupted_reads import count_rescued_messages
+from brokers.messages.reading.delivery_limit.interrupted_reads import count_rescued_messages
 from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
 from brokers.metrics.exits.frames import load_frames

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.core.text import formats
-from brokers.messages.publishing.publisher import PublishOutcome, PublishStatus
+from brokers.messages.sending.publishing.publisher import PublishOutcome, PublishStatus
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

@@ -12,9 +12,9 @@ from typing import Final, Literal
 from brokers.core import clock
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
-from brokers.messages.replay.preview.dry_run_report import DryRun
-from brokers.messages.replay.spec import HOLD_AFTER
-from brokers.messages.scans.index import Route
+from brokers.messages.index.index import Route
+from brokers.messages.ledger.spec import HOLD_AFTER
+from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.metrics.current_values import get_metric_value
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject

@@ -3,7 +3,7 @@
 from typing import Final
 
 from brokers.core.text.formats import isolate_bidi_text
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger.spec import Target
 from dashboard.messages.queries.replays.dry_run import Amount, DryRunSummary
 
 _NAMED_QUEUES: Final = 2

@@ -4,10 +4,10 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from brokers.messages.replay.recovery import doubt_log, ledger
-from brokers.messages.replay.recovery.doubt_log import Cause, TargetSearchResult
-from brokers.messages.replay.recovery.ledger import LoggedMessage, MessageOutcome
-from brokers.messages.replay.spec import Target
+from brokers.messages.ledger import doubt_log, ledger
+from brokers.messages.ledger.doubt_log import Cause, TargetSearchResult
+from brokers.messages.ledger.ledger import LoggedMessage, MessageOutcome
+from brokers.messages.ledger.spec import Target
 from dashboard.messages.queries.replays.visible_replays import Replay
 
 Decision = Literal["again", "arrived"]

@@ -11,8 +11,8 @@ from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.core.units.plurals import pluralize
 from brokers.messages.content.reading import MASK, ContentReader
-from brokers.messages.queues.unacked import describe_unacked_messages
-from brokers.messages.replay.preview.dry_run_report import DryRun
+from brokers.messages.reading.queues.unacked import describe_unacked_messages
+from brokers.messages.sending.preparing.dry_run_report import DryRun
 
 # The maximum number of routes, keys and reasons listed. The rest are only counted.
 _NAMED = 6

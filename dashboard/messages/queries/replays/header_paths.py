@@ -4,7 +4,7 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 from brokers.messages.content.models import MAX_HEADER_PATH
-from brokers.messages.replay.preparing.header_edits import REQUIRED_HEADERS
+from brokers.messages.sending.preparing.header_edits import REQUIRED_HEADERS
 
 HEADER_FIELD_PREFIX: Final = "header:"
 

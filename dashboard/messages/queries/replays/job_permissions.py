@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from brokers.jobs.models import Job
-from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.ledger.spec import parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import PermissionTarget, describe_missing_permission
 from dashboard.accounts.rights import Permission, Rights

@@ -10,9 +10,9 @@ import msgspec
 from django.db.models import QuerySet
 
 from brokers.messages.content.reading import MASK, ContentReader
+from brokers.messages.index.originals import OriginalFinder
+from brokers.messages.ledger.ledger import Entry, MessageOutcome
 from brokers.messages.models import LedgerBatch
-from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
-from brokers.messages.replay.recovery.originals import OriginalFinder
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage as Message
 from dashboard.messages.queries.replays.visible_replays import Replay

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from brokers.core.text.wording import format_quantity
-from brokers.messages.replay.preview.changes import Change
-from brokers.messages.replay.preview.dry_run_report import DryRun
+from brokers.messages.sending.preparing.changes import Change
+from brokers.messages.sending.preparing.dry_run_report import DryRun
 from dashboard.messages.queries.replays.header_paths import build_header_field_name, is_editable_header
 
 _LABELS: Final = {"reset": "Reset to 0", "remove": "Remove"}

@@ -12,12 +12,12 @@ from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url, get_failure_group_url
 from brokers.jobs.models import ACTIVE, JobState
 from brokers.jobs.services import get_worker_last_seen
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.watch_state import load_watch
 from brokers.messages.models import LedgerBatch
-from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.replay_outcome import Outcome, ReplayResult
-from brokers.messages.replay.result_warnings import RETRIES_REFUSED, RETRIES_UNKNOWN
-from brokers.messages.replay.watch.state import load_watch
+from brokers.messages.reading.consuming.memory_budget import ARCHIVE_ADVICE
+from brokers.messages.sending.watch.replay_outcome import Outcome, ReplayResult
+from brokers.messages.sending.watch.result_warnings import RETRIES_REFUSED, RETRIES_UNKNOWN
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.core.cells import Cells, View, hash_static_content

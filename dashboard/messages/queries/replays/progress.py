@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.models import LIVE, JobState
-from brokers.messages.replay.recovery.ledger import MessageOutcome
+from brokers.messages.ledger.ledger import MessageOutcome
 
 # The current rate is measured over this much of the latest sending time.
 _PACE_MS = 10_000

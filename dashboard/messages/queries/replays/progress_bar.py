@@ -1,7 +1,7 @@
 """Builds the live values of a replay's progress bar."""
 
 from brokers.core.text import formats
-from brokers.messages.replay.state import load_state
+from brokers.messages.ledger.state import load_state
 from dashboard.core.cells import Cell, Cells
 from dashboard.messages.queries.replays.dry_run import DryRunSummary
 from dashboard.messages.queries.replays.progress import ReplayProgress

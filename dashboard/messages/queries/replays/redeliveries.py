@@ -1,7 +1,7 @@
 """Warns that acting on some of a quorum queue's messages uses up redeliveries of the others."""
 
-from brokers.messages.peek.descriptions import describe_redelivery_cost
-from brokers.messages.queues.counts import fetch_live_counts
+from brokers.messages.reading.queues.counts import fetch_live_counts
+from brokers.messages.reading.queues.descriptions import describe_redelivery_cost
 from brokers.messages.reading.read_decision import decide_read
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

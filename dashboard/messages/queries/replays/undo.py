@@ -7,10 +7,10 @@ from django.urls import reverse
 
 from brokers.core.text import formats
 from brokers.jobs.models import Job
-from brokers.messages.replay.spec import HOLD_NONE, parse_replay_spec
-from brokers.messages.undo.availability import UndoOffer
-from brokers.messages.undo.copies import count_dropped_copies, summarize_undo_copies
-from brokers.messages.undo.erasure import count_copies, list_follow_up_jobs
+from brokers.messages.jobs.erase.job_copies import count_copies, list_follow_up_jobs
+from brokers.messages.ledger.spec import HOLD_NONE, parse_replay_spec
+from brokers.messages.sending.undo.availability import UndoOffer
+from brokers.messages.store.undo_copies import count_dropped_copies, summarize_undo_copies
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.messages.queries.replays.visible_replays import Replay, load_replays

@@ -14,11 +14,11 @@ from django.urls import reverse
 from brokers.core.large_tables import iter_in_pages, match_unindexed
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.content.reading import ContentReader, load_content_reader
-from brokers.messages.replay.replay_job import describe_target
-from brokers.messages.replay.replay_outcome import ReplayResult, get_replay_result
-from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
-from brokers.messages.replay.state import load_state
-from brokers.messages.undo.answers import list_open_questions
+from brokers.messages.ledger.replay_job import describe_target
+from brokers.messages.ledger.spec import REPLAY, Spec, Target, parse_replay_spec
+from brokers.messages.ledger.state import load_state
+from brokers.messages.sending.undo.answers import list_open_questions
+from brokers.messages.sending.watch.replay_outcome import ReplayResult, get_replay_result
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.models import JobState
-from brokers.messages.groups.titles import find_group_title
-from brokers.messages.queues.unacked import describe_unacked_messages
-from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.spec import Target
-from brokers.messages.replay.state import load_state
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.state import load_state
+from brokers.messages.reading.queues.unacked import describe_unacked_messages
+from brokers.messages.store.group_titles import find_group_title
 from dashboard.messages.queries.replays.progress import ReplayProgress
 from dashboard.messages.queries.replays.visible_replays import Replay
 

@@ -7,7 +7,7 @@ import pytest
 from django.core.exceptions import ImproperlyConfigured
 
 from brokers.core import clock
-from brokers.messages.peek.streams import parse_stream_offset
+from brokers.messages.reading.peek.streams import parse_stream_offset
 from brokers.rabbitmq.amqp.properties import decode_properties
 from dashboard.accounts.models import Role
 from dashboard.core.api.schemas import format_timestamp

@@ -53,7 +53,7 @@ WHOLE = {
     "brokers.polling.pacing.plan_descriptions:_format_duration": "ms",
     "brokers.polling.snapshot.events:_format_duration": "ms",
     "brokers.polling.state:_format_duration": "ms",
-    "brokers.messages.peek.descriptions:_format_duration": "ms",
+    "brokers.messages.reading.queues.descriptions:_format_duration": "ms",
     "brokers.core.units.durations:format_rule_duration": "ms",
     "brokers.core.units.plurals:format_message_count": "messages",
     "dashboard.accounts.throttle:format_wait_time": "s",

@@ -6,9 +6,9 @@ import pika
 import pytest
 
 from brokers.core import clock
+from brokers.messages.content.grouping import compute_group
 from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
-from brokers.messages.groups import compute_group
 from brokers.messages.models import FailureGroup
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role

@@ -5,9 +5,9 @@ import pytest
 
 from brokers.jobs.models import Job
 from brokers.messages.content.models import FailureMapping
-from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.preview.dry_run_report import Duplicates
-from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.jobs.preview.dry_run import dry_run_replay
+from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.sending.preparing.dry_run_report import Duplicates
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.brokers.rabbitmq.libraries.samples import BODY, PROPERTIES, RECEIVED, SAMPLES, Sample

@@ -1,1 +1,0 @@
-"""The encrypted store for archived messages, safety copies and undo copies."""

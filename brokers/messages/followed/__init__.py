@@ -1,0 +1,1 @@
+"""Records which dead-letter queues Warren follows, and keeps following out of the way of users."""

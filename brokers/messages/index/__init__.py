@@ -1,0 +1,1 @@
+"""The searchable index of stored messages, with their failure groups."""

@@ -1,0 +1,165 @@
+"""Adds up the blocks' tallies for the groups that have changed, and saves the groups' rows."""
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+import msgspec
+import numpy as np
+
+from brokers.messages.content.reading import ContentReader
+from brokers.messages.index import store
+from brokers.messages.index.archive_index.editor import IndexEditor
+from brokers.messages.index.archive_index.layout import IndexedGroup, Tally
+from brokers.messages.index.archive_index.reading import iter_archived_messages
+from brokers.messages.index.extract import summarize_group
+from brokers.messages.index.group_rows import (
+    COUNTED_FIELDS,
+    OTHER,
+    OTHER_SUMMARY,
+    REMOVED_SUMMARY,
+    TREND_POINTS,
+    link_failure_groups,
+    remove_message_text,
+    save_repeated_failures,
+)
+from brokers.messages.index.index import GroupSummary, load_summary
+from brokers.messages.index.signals import Arrival
+from brokers.messages.index.variants import find_shared_text
+from brokers.messages.models import ScanGroup
+
+# An archive has no previous scan, so a group's growth is its new failures within this time.
+GROWTH_MS: Final = 900_000
+
+
+def update_growth(editor: IndexEditor, failures: Mapping[int, Sequence[Arrival]]) -> None:
+    for number, group in editor.manifest.groups.items():
+        growth = Counter(group.growth)
+        growth.update(arrival.archived_ms // 60_000 * 60_000 for arrival in failures.get(number, ()))
+        recent = {at_ms: count for at_ms, count in growth.items() if at_ms >= editor.revision - GROWTH_MS}
+        if recent != group.growth:
+            group.growth = recent
+            editor.changed_groups.add(number)
+
+
+class GroupTotals:
+    """Create it after `IndexEditor.finish_blocks`, and save it after `IndexEditor.commit`."""
+
+    def __init__(self, editor: IndexEditor, reader: ContentReader) -> None:
+        self._editor = editor
+        self._reader = reader
+        self._groups = editor.manifest.groups
+        used = set[int]().union(*(block.group_numbers for block in editor.manifest.blocks))
+        self._unused = self._groups.keys() - used
+        for number in self._unused:
+            del self._groups[number]
+        self._tallies: dict[int, list[Tally]] = {}
+        self._add_up(editor.changed_groups & used)
+        if self._move_trend_range():
+            self._add_up(used - editor.changed_groups)
+        stored = {row.number: row for row in editor.scan.groups.filter(number__in=self._tallies)}
+        self.rows = [self._build_row(number, stored.get(number)) for number in sorted(self._tallies)]
+
+    def save(self, tokens: Collection[str]) -> None:
+        """`tokens` identifies the replays whose messages have just arrived."""
+        scan = self._editor.scan
+        if self._unused:
+            scan.groups.filter(number__in=self._unused).delete()
+        link_failure_groups(scan, {self._groups[row.number].key: row for row in self.rows})
+        ScanGroup.objects.bulk_create(
+            self.rows,
+            100,
+            update_conflicts=True,
+            unique_fields=["scan", "number"],
+            update_fields=[*COUNTED_FIELDS, "growth"],
+        )
+        if not tokens:
+            return
+        group_ids = dict(scan.groups.values_list("number", "group"))
+        returns: dict[str, dict[int, tuple[int, int]]] = {token: {} for token in tokens}
+        for number, tally in self._editor.iter_tallies(group_ids):
+            for token in tally.came_back.keys() & tokens:
+                count, last_s = tally.came_back[token]
+                total, latest_s = returns[token].get(group_ids[number], (0, 0))
+                returns[token][group_ids[number]] = total + count, max(latest_s, last_s)
+        save_repeated_failures(scan, returns)
+
+    def _add_up(self, numbers: set[int]) -> None:
+        self._tallies |= {number: [] for number in numbers}
+        for number, tally in self._editor.iter_tallies(numbers):
+            self._tallies[number].append(tally)
+        for number in numbers:
+            group = self._groups[number]
+            tallies = self._tallies[number]
+            group.count = sum(tally.count for tally in tallies)
+            group.first_s = min((tally.first_s for tally in tallies if tally.first_s), default=0)
+            group.last_s = max((tally.latest[0] for tally in tallies), default=0)
+            _keep_variants(group, set[int]().union(*(tally.variants for tally in tallies)))
+
+    def _move_trend_range(self) -> bool:
+        """All trends share one time range, which moves only when it is off by more than a point."""
+        manifest = self._editor.manifest
+        first_s = min((group.first_s for group in self._groups.values() if group.first_s), default=0)
+        last_s = max((group.last_s for group in self._groups.values()), default=0)
+        old_first_s, old_last_s = manifest.trend_range
+        if abs(first_s - old_first_s) + abs(last_s - old_last_s) <= (last_s - first_s) / TREND_POINTS:
+            return False
+        manifest.trend_range = first_s, last_s
+        return True
+
+    def _build_row(self, number: int, stored: ScanGroup | None) -> ScanGroup:
+        scan = self._editor.scan
+        group = self._groups[number]
+        tallies = self._tallies[number]
+        summary = self._describe(number, load_summary(scan, stored) if stored else REMOVED_SUMMARY)
+        shared = "" if group.key == OTHER else find_shared_text(group.variants.values())
+        summary = msgspec.structs.replace(
+            summary, variants=len(group.variants), shared_text=shared or summary.shared_text or summary.message
+        )
+        return ScanGroup(
+            scan=scan,
+            number=number,
+            count=group.count,
+            came_back=sum(count for tally in tallies for count, _ in tally.came_back.values()),
+            growth=min(group.count, sum(group.growth.values())),
+            first_failure_s=group.first_s or None,
+            last_failure_s=group.last_s or None,
+            trend=self._build_trend(tallies),
+            sealed=store.encrypt_value(scan, summary),
+        )
+
+    def _describe(self, number: int, before: GroupSummary) -> GroupSummary:
+        group = self._groups[number]
+        if group.key == OTHER:
+            return OTHER_SUMMARY
+        has_lost_text = number in self._editor.erased_groups
+        _, latest_id = max((tally.latest for tally in self._tallies[number]), default=(0, 0))
+        is_due = latest_id and (has_lost_text or latest_id != group.example_id)
+        if is_due and (message := next(iter_archived_messages([latest_id]))):
+            group.example_id = latest_id
+            return summarize_group(self._reader.read(message.raw))
+        if not has_lost_text:
+            return before
+        group.example_id = 0
+        return remove_message_text(before)
+
+    def _build_trend(self, tallies: Sequence[Tally]) -> list[int]:
+        first_s, last_s = self._editor.manifest.trend_range
+        times = [at_s for tally in tallies for at_s in tally.times]
+        if not times:
+            return []
+        counts = [count for tally in tallies for count in tally.times.values()]
+        points = np.histogram(np.clip(times, first_s, last_s), TREND_POINTS, (first_s, last_s + 1), weights=counts)[0]
+        return [int(point) for point in points]
+
+
+def _keep_variants(group: IndexedGroup, used: set[int]) -> None:
+    """Forget the text that only removed messages had."""
+    if group.variants.keys() <= used:
+        return
+    group.variants = {number: text for number, text in group.variants.items() if number in used}
+    group.learned_variants = min(group.learned_variants, len(group.variants))
+    texts = "\n".join(group.variants.values())
+    for places in group.hidden.values():
+        for place, words in places.items():
+            places[place] = {word for word in words if word in texts}

@@ -1,0 +1,1 @@
+"""Moves messages from a queue's head to the archive."""

@@ -1,0 +1,1 @@
+"""Erases every copy of a message."""

@@ -1,0 +1,1 @@
+"""The job that peeks at a queue and stores what it read."""

@@ -1,0 +1,279 @@
+"""The logic that is shared by replays from a queue and replays from the archive."""
+
+from brokers.core import clock
+from brokers.jobs.running_job import RunningJob
+from brokers.messages.content.reading import load_content_reader
+from brokers.messages.errors import ReplayError
+from brokers.messages.ledger import attachment, doubt_log, ledger
+from brokers.messages.ledger.doubt_log import Cause
+from brokers.messages.ledger.ledger import MessageOutcome, Repeat
+from brokers.messages.ledger.redeliveries import RedeliveryTracker
+from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.state import edit_state, load_state
+from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.reading.queues.facts import get_api_as_management_user
+from brokers.messages.sending.batch import MessageSource, Preparer, SpaceLimit
+from brokers.messages.sending.loop.batch_publisher import BatchPublisher
+from brokers.messages.sending.loop.intake import MessageIntake, ReplayLimits
+from brokers.messages.sending.loop.mover import MessageMover
+from brokers.messages.sending.loop.pace import ReplayRateLimiter, Throttle
+from brokers.messages.sending.loop.target_gate import TargetAvailabilityGuard, fetch_routes
+from brokers.messages.sending.loop.target_pacer import TargetPacer
+from brokers.messages.sending.loop.target_probe import TargetQueueInspector
+from brokers.messages.sending.preparing.preparation import build_message_preparer
+from brokers.messages.sending.preparing.put_back import PutBackPreparer
+from brokers.messages.sending.preparing.risks import RiskCheck
+from brokers.messages.sending.preparing.routes import Routes
+from brokers.messages.sending.preparing.selection_filter import PreviousReplayKeys, ReplayFilter
+from brokers.messages.sending.routing.exchanges import TargetExchanges
+from brokers.messages.sending.routing.origin import SourceFinder, load_source_finder
+from brokers.messages.sending.undo.writer import UndoWriter
+from brokers.messages.sending.watch.monitor import ReplayMonitor
+from brokers.messages.store.safety_copies import get_safety_copies, store_safety_copies
+from brokers.rabbitmq.amqp.channel import Channel, Delivery
+from brokers.rabbitmq.amqp.connection import Connection
+from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, UnreachableError
+from brokers.registry.models import Broker
+from brokers.topology.reading import Topology
+
+BROKER_REMOVED = "The broker was removed from Warren. Unsent messages are still in their queue."
+
+
+class ReplayAttempt:
+    """Base class for one attempt to replay messages.
+
+    `moved_at` is the monotonic time at which the replay last made progress.
+    """
+
+    def __init__(
+        self, running: RunningJob, spec: Spec, source: Broker, target: Broker, pace: ReplayRateLimiter
+    ) -> None:
+        self.running = running
+        self.spec = spec
+        self.source = source
+        self.target = target
+        self.pace = pace
+        self.target_vhost = spec.target_vhost
+        self.monitor = ReplayMonitor(running, spec, target)
+        self._throttle = Throttle(pace, self.monitor, running.paced)
+        # Progress resets the time that the replay waits for a failed broker.
+        self.moved_at = clock.monotonic()
+        # How many attempts since then have cost deliveries and ended in an error.
+        self.failed_reads = 0
+        self.has_stranded_messages = False
+        self._name = f"Warren: replay {running.job.pk}"
+        self._routes = Routes(Topology({}, {}, ()))
+        self._sources = SourceFinder(spec.queue, self._routes.topology)
+        self._attachment = attachment.load_attachment(running.job, spec)
+        self._safety_copy_count = get_safety_copies().filter(job=running.job).count()
+
+    def reload_brokers(self) -> None:
+        """Reload the source and target brokers from the database, in case polling has switched nodes.
+
+        Raises ReplayError if either broker has been deleted.
+        """
+        try:
+            self.source.refresh_from_db()
+            self.target.refresh_from_db()
+        except Broker.DoesNotExist:
+            raise ReplayError(BROKER_REMOVED) from None
+
+    def _load_routes(self) -> None:
+        """Load the target vhost's routing topology.
+
+        This can take seconds, so call it before reading any messages.
+        """
+        if self.spec.target.requires_publishing:
+            self._routes = fetch_routes(self.target, self.target_vhost)
+            self._sources = load_source_finder(self.source, self.spec, self._routes.topology)
+
+    def describe_disappeared_messages(self) -> str:
+        """Describe the messages that disappeared during the replay, or return an empty string."""
+        return ""
+
+    def count_messages_archived_since_start(self) -> int:
+        """Count the messages that have been archived from the source queue since the replay began."""
+        since = ArchivedMessage.objects.filter(broker=self.source, archived_ms__gte=self.running.job.started_ms or 0)
+        return since.filter(vhost=self.spec.vhost, queue=self.spec.queue).exclude(place=Place.COPY).count()
+
+    def _move_messages(
+        self,
+        source: MessageSource,
+        connections: tuple[Connection, Connection],
+        departed: RedeliveryTracker,
+        total: int,
+        limits: ReplayLimits,
+        space: SpaceLimit | None = None,
+    ) -> MessageMover:
+        """Replay messages from `source` and update the job's message counts.
+
+        Raises StopJob, ReplayError or BrokerError.
+        """
+        running, publishing = self.running, connections[1]
+        publisher = publishing.channel()
+        publisher.enable_confirms()
+        message_filter, keys, extra = self._restore_state_from_log()
+        exchanges = TargetExchanges(publishing, self._routes.topology, self._record_declaration)
+        inspector = TargetQueueInspector(self.target, self.target_vhost, publishing)
+        gate = TargetAvailabilityGuard(self._routes, inspector, self._build_pacer())
+        risks = RiskCheck(self.spec, self.source, self.target, self._routes.topology)
+
+        def save_counts() -> None:
+            running.save_progress(counts=self._build_job_counts(mover, total + extra))
+            with edit_state(running) as state:
+                state.stall_reason = gate.waits_for or self._throttle.waits_for
+                state.is_waiting_for_consumers = bool(self.monitor.waits_for)
+                state.risks = sorted({*state.risks, *(one.code for one in risks.list_risks())})
+                state.refused_queues = sorted({*state.refused_queues, *risks.refused_queues})
+            if not risks.unanswered_queues <= set(state.unanswered_queues):
+                # Only this list says which answer releases the undo copies.
+                with edit_state(running, durable=True) as state:
+                    state.unanswered_queues = sorted({*state.unanswered_queues, *risks.unanswered_queues})
+
+        preparer = self._build_preparer(exchanges, publishing)
+        undo = UndoWriter(running, self.spec, self.monitor.count_acked_messages)
+        mover = MessageMover(
+            running,
+            MessageIntake(
+                running.job.pk, source, preparer, message_filter, keys, departed, limits, exchanges, publisher, risks
+            ),
+            BatchPublisher(publisher, gate.classify_nack),
+            gate,
+            connections[0],
+            self._throttle,
+            undo,
+            space,
+            save_counts,
+            self._store_safety_copies,
+        )
+        doubts_before = mover.counts[MessageOutcome.DOUBT]
+        try:
+            mover.run()
+        finally:
+            self.monitor.end_pass()
+            if mover.counts[MessageOutcome.DOUBT] > doubts_before:
+                cause = _diagnose_missing_confirm(gate, publisher)
+                running.save_progress(
+                    progress=doubt_log.assign_cause_to_unconfirmed_batches(running.job.pk, running.progress, cause)
+                )
+            if mover.sent_at is not None or mover.has_reached_time_limit:
+                self.moved_at = clock.monotonic()
+            running.save_progress(counts=self._build_job_counts(mover, total + extra))
+            with edit_state(running) as state:
+                state.was_nacked |= gate.doubts > 0
+                state.was_target_unavailable |= gate.has_held_back
+        return mover
+
+    @property
+    def _is_paced(self) -> bool:
+        # A dead-letter queue had the same TTL and no consumers before the messages left it.
+        returns_dead_letters = self.spec.target.is_put_back and self._sources.is_dead_letter_queue
+        return (self.spec.max_backlog is not None or self.spec.keeps_length_limits) and not returns_dead_letters
+
+    def _build_pacer(self) -> TargetPacer | None:
+        if not self._is_paced:
+            return None
+        # Users who can't see another vhost may read the job's status.
+        return TargetPacer(
+            self.spec, self.monitor.meter, self._sources.target_paths, names_queues=self.monitor.is_local
+        )
+
+    def _build_preparer(self, exchanges: TargetExchanges, publishing: Connection) -> Preparer:
+        if self.spec.target.is_put_back:
+            return PutBackPreparer(self.target, self.spec, self._sources, exchanges, publishing.frame_max)
+        return build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit)
+
+    def _recount_safety_copies(self) -> None:
+        """Include the copies that the queue's lock saved from its safety queue."""
+        stored = get_safety_copies().filter(job=self.running.job).count()
+        if stored > self._safety_copy_count:
+            self._safety_copy_count = stored
+            self.running.save_progress(counts={"safety_copies": stored})
+
+    def _store_safety_copies(self, copies: list[tuple[Delivery, str]]) -> None:
+        job = self.running.job
+        store_safety_copies(self.source, self.spec.vhost, self.spec.queue, copies, job.by_whom, job)
+        self._safety_copy_count += len(copies)
+
+    def _record_declaration(self, kind: str, name: str) -> None:
+        with edit_state(self.running, durable=True) as state:
+            if kind == "bindings":
+                state.declared_bindings = sorted({*state.declared_bindings, name})
+            else:
+                state.declared_exchanges = sorted({*state.declared_exchanges, name})
+
+    def _restore_state_from_log(self) -> tuple[ReplayFilter, PreviousReplayKeys, int]:
+        """Restore a replay's state from its log, so that it can resume.
+
+        Return a tuple of:
+
+        - a filter that selects the messages still to be replayed
+        - the deduplication keys for the messages still to be resent
+        - the number of redeliveries logged so far
+        """
+        reader = load_content_reader(self.spec.queue)
+        selection = attachment.resolve_selection(self.spec, self._attachment)
+        message_filter = ReplayFilter(selection, reader)
+        keys = PreviousReplayKeys(self.spec.keys)
+        extra = 0
+        for line in ledger.iter_logged_messages(self.running.job.pk):
+            message_filter.try_claim_digest(line.entry.digest)
+            keys.discard_key(line.entry.digest, line.entry.key)
+            extra += line.entry.repeat is Repeat.REDELIVERED
+        return message_filter, keys, extra
+
+    def _build_job_counts(self, mover: MessageMover, total: int) -> dict[str, int]:
+        """Return the job's message counts (total, sent, in doubt and so on) for the UI and the API."""
+        by = mover.counts
+        counts = {"deleted": by[MessageOutcome.DELETED]} if self.spec.target.kind == "nowhere" else {}
+        if self.spec.target.is_archive and by[MessageOutcome.DELETED]:
+            counts["to_inbox"] = by[MessageOutcome.DELETED] + load_state(self.running.progress).archived_at_limit
+        if self.spec.target.is_put_back:
+            counts["put_back"] = by[MessageOutcome.SENT]
+        if by[MessageOutcome.SENT_BEFORE]:
+            counts["sent_before"] = by[MessageOutcome.SENT_BEFORE]
+        if self._safety_copy_count:
+            counts["safety_copies"] = self._safety_copy_count
+        return counts | {
+            "total": total + mover.intake.came_again,
+            "sent": sum(by[outcome] for outcome in ledger.ARRIVED),
+            "in_doubt": by[MessageOutcome.DOUBT],
+            "unroutable": mover.failed_count,
+            "held": by[MessageOutcome.HELD],
+        }
+
+    def _enforce_failure_limit(self, mover: MessageMover) -> None:
+        """Raise ReplayError if the replay has reached its limit on undeliverable messages (`stop_after`)."""
+        if self.spec.stop_after is not None and mover.failed_count >= self.spec.stop_after:
+            raise ReplayError(
+                f"The replay stopped after {mover.failed_count} undeliverable messages. "
+                f"Unsent messages are still in the {self.spec.source_name}."
+            )
+
+
+def require_no_resource_alarm(broker: Broker) -> None:
+    """Raise UnreachableError if a resource alarm is blocking publishers.
+
+    Messages published during an alarm are not confirmed, so Warren couldn't tell whether they arrived.
+    """
+    management = get_api_as_management_user(broker)
+    try:
+        nodes = management.list_nodes()
+    except ForbiddenError:
+        return  # the user lacks the monitoring tag, so rely on connection.blocked
+    for node in nodes:
+        short = "memory" if node.mem_alarm else "disk space" if node.disk_free_alarm else ""
+        if short:
+            raise UnreachableError(
+                ErrorKind.REFUSED_REQUEST,
+                f"{broker.name} is blocking publishers: {node.name} is low on {short}.",
+                "Free up resources on the node, or wait for consumers to catch up.",
+            )
+
+
+def _diagnose_missing_confirm(gate: TargetAvailabilityGuard, publisher: Channel) -> Cause:
+    if publisher.connection.blocked:
+        return Cause.BLOCKED
+    if publisher.error is not None or publisher.connection.error is not None:
+        return Cause.CONNECTION_LOST
+    return Cause.NACKED if gate.doubts else Cause.STOPPED_EARLY

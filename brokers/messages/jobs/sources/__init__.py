@@ -1,0 +1,1 @@
+"""Supplies the loop with a queue's messages, or with stored ones."""

@@ -1,0 +1,106 @@
+"""Resolves a replay's unconfirmed messages by resending them or marking them as arrived.
+
+The work runs as a separate job. If that job is canceled, the messages it has not reached stay unresolved.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+import msgspec
+
+from brokers.jobs.models import Job, JobState
+from brokers.messages.errors import ReplayError
+from brokers.messages.ledger import attachment, ledger
+from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.replay_job import start_replay
+from brokers.messages.ledger.spec import HOLD_NONE, MessageSelection, Target, UnconfirmedMessages, parse_replay_spec
+from brokers.registry.models import Broker
+
+
+def start_job_for_unconfirmed_messages(
+    job: Job, lines: Iterable[tuple[int, int]] | None, by_whom: str, *, again: bool
+) -> Job:
+    """Start a job that resends or deletes a finished replay's unconfirmed messages.
+
+    `lines` selects messages from the replay's log by (batch number, index in batch), and None selects all. If `again`
+    is true, the messages are resent with their original deduplication keys. Otherwise they are deleted from the source
+    queue.
+
+    Raises ReplayError if the replay is still running, no messages match, or there is no target to resend to. Raises
+    BusyError if another job is using the queue.
+    """
+    if job.is_live or job.broker is None:
+        raise ReplayError("Messages in doubt can be resolved after the replay has ended.")
+    spec = parse_replay_spec(job.params)
+    if again and spec.target.kind == "nowhere":
+        raise ReplayError("This job has no target, so its messages can’t be sent again.")
+    places = None if lines is None else set(lines)
+    doubts = [
+        line
+        for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
+        if places is None or (line.batch, line.place) in places
+    ]
+    if not doubts:
+        raise ReplayError("None of these messages is still in doubt.")
+    keys: defaultdict[str, list[str]] = defaultdict(list)
+    for line in doubts if again else ():
+        keys[line.entry.digest.hex()].append(line.entry.key.decode(errors="replace"))
+    edit = attachment.load_attachment(job, spec).edit if again and spec.is_edited else None
+    spec = msgspec.structs.replace(
+        spec,
+        target=spec.target if again else Target("nowhere"),
+        select=MessageSelection(digests=tuple(line.entry.digest.hex() for line in doubts)),
+        keys={which: tuple(those) for which, those in keys.items()},
+        first=len(doubts),
+        canary=0,
+        has_archive_ids=False,
+        is_synchronous=False,
+        is_edited=edit is not None,
+        hold_after=HOLD_NONE,
+        settles=UnconfirmedMessages(job.pk, tuple((line.batch, line.place) for line in doubts)),
+    )
+    target = Broker.objects.filter(pk=spec.target.broker_id).first() if spec.target.broker_id else None
+    return start_replay(job.broker, spec, by_whom, target, attachment.Attachment(edit=edit) if edit else None)
+
+
+def copy_outcomes_to_original_replay(settling_job: Job) -> None:
+    """Update a replay's log after a follow-up job has resent or deleted its unconfirmed messages.
+
+    Call this in the transaction that ends the follow-up job, `settling_job`. If any other job is passed, nothing
+    happens.
+    """
+    spec = parse_replay_spec(settling_job.params)
+    job = Job.objects.select_for_update().filter(pk=spec.settles.job_id).first() if spec.settles else None
+    if spec.settles is None or job is None:
+        return
+    became: defaultdict[bytes, list[MessageOutcome]] = defaultdict(list)
+    for line in ledger.iter_logged_messages(settling_job.pk):
+        became[line.entry.digest].append(line.outcome)
+    places, decided = set(spec.settles.lines), {}
+    for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT}):
+        if (line.batch, line.place) not in places:
+            continue
+        outcome = became[line.entry.digest].pop() if became[line.entry.digest] else None
+        if outcome is MessageOutcome.DOUBT and not spec.target.requires_publishing:
+            # The deletion is in doubt, but the message was certainly not resent.
+            decided[line.batch, line.place] = MessageOutcome.ARRIVED
+        elif outcome in _DECIDED:
+            decided[line.batch, line.place] = _DECIDED[outcome]
+        elif outcome is None and settling_job.state == JobState.DONE:
+            # The whole queue was read without finding the message.
+            decided[line.batch, line.place] = MessageOutcome.MISSING
+    ledger.update_message_outcomes(job.pk, decided)
+    counts = ledger.count_outcomes(job.pk)
+    job.counts |= {"in_doubt": counts[MessageOutcome.DOUBT], "sent": sum(counts[outcome] for outcome in ledger.ARRIVED)}
+    if "put_back" in job.counts:
+        job.counts["put_back"] = job.counts["sent"]
+    job.save(update_fields=["counts"])
+    attachment.delete_unneeded_attachment(job)
+
+
+# Maps the resolution job's outcome to the original message's outcome. That job lists its own in-doubt messages.
+_DECIDED = {
+    MessageOutcome.SENT: MessageOutcome.SENT_AGAIN,
+    MessageOutcome.DOUBT: MessageOutcome.SENT_AGAIN,
+    MessageOutcome.DELETED: MessageOutcome.ARRIVED,
+}

@@ -1,1 +1,0 @@
-"""Peeks at a queue or a stream, and leaves its messages in place."""

@@ -1,1 +1,0 @@
-"""Fetches what Warren must know about a queue before it reads from it or publishes to it."""

@@ -1,0 +1,1 @@
+"""The consumer that holds messages within a memory budget."""

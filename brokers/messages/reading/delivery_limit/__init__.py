@@ -1,0 +1,1 @@
+"""Keeps a read from taking messages over a quorum queue's delivery limit."""

@@ -1,0 +1,86 @@
+"""The result of a peek: its messages and its side effects."""
+
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+from brokers.messages.identity import COUNT_HEADERS, hash_message
+from brokers.messages.reading.consuming.memory_budget import REORDERED, MemoryLimit
+from brokers.messages.reading.queues.planning import PeekPlan, PeekSideEffects, QueueProperties
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.properties import edit_properties
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+
+_COUNTED_BY_QUEUE = COUNT_HEADERS | {b"x-stream-offset"}
+
+
+@dataclass(frozen=True)
+class PeekedMessage:
+    """A message returned by a peek.
+
+    - `position` counts from 1 at the head of the queue.
+    - `offset` is set only for messages from a stream.
+    - `delivery_count` comes from the broker's delivery count header, which is removed from the message.
+    - `archive_id` is set if the message had to be archived instead of requeued. It is the ID of the archived copy.
+    """
+
+    position: int
+    raw: RawMessage
+    redelivered: bool = False
+    delivery_count: int | None = None
+    offset: int | None = None
+    archive_id: int | None = None
+
+    @cached_property
+    def digest(self) -> str:
+        """The hex digest of the message, which is used to select it for a replay."""
+        return hash_message(self.raw).hex()
+
+
+@dataclass(slots=True)
+class PeekReport:
+    """The result of a peek, including the messages and any side effects.
+
+    If fewer messages were read than requested, `fewer` holds an explanation for the user. `must_archive` is true if the
+    remaining messages can only be read by archiving them. `memory_limit` is set if the broker's memory ended the peek.
+    """
+
+    facts: QueueProperties
+    plan: PeekPlan
+    messages: list[PeekedMessage] = field(default_factory=list)
+    count: int = 0
+    archived: int = 0
+    held_s: float = 0.0
+    fewer: str = ""
+    must_archive: bool = False
+    order_kept: bool = True
+    memory_limit: MemoryLimit | None = None
+
+    @property
+    def warning(self) -> str:
+        """Why the peek is incomplete or changed the queue's order, or an empty string."""
+        return self.fewer or ("" if self.order_kept else REORDERED)
+
+    @property
+    def side_effects(self) -> PeekSideEffects:
+        """The side effects that the peek had on the messages, such as higher delivery counts."""
+        return replace(self.plan.changes, order=self.plan.changes.order and self.order_kept)
+
+
+def build_peeked_message(
+    position: int,
+    message: Delivery,
+    times: int | None = None,
+    archive_id: int | None = None,
+    offset: int | None = None,
+) -> PeekedMessage:
+    properties = message.properties
+    if any(name in properties for name in _COUNTED_BY_QUEUE):
+        properties = edit_properties(properties, drop_headers=_COUNTED_BY_QUEUE)
+    return PeekedMessage(
+        position,
+        RawMessage(message.exchange, message.routing_key, properties, message.body),
+        message.redelivered,
+        times,
+        offset,
+        archive_id,
+    )

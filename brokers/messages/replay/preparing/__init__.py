@@ -1,1 +1,0 @@
-"""Selects the messages that a replay sends, and builds their properties and headers."""

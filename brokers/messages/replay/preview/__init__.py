@@ -1,1 +1,0 @@
-"""Predicts what a replay would do, and warns about its risks."""

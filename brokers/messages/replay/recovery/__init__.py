@@ -1,1 +1,0 @@
-"""Records what a replay has sent, so that a crash loses no message and hides no duplicate."""

@@ -1,0 +1,1 @@
+"""The loop that all jobs share: ledger, publish, confirm, commit, ack."""

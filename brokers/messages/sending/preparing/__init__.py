@@ -1,0 +1,1 @@
+"""Selects messages, and computes what a job publishes for each."""

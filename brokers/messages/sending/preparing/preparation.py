@@ -1,0 +1,59 @@
+"""Sets up the preparation of messages in the same way for a replay and for its dry run."""
+
+import logging
+
+from brokers.messages.content.reading import load_content_reader
+from brokers.messages.ledger.spec import Edit, Spec
+from brokers.messages.reading.queues.facts import get_api_as_management_user
+from brokers.messages.sending.preparing.outgoing import MessagePreparer
+from brokers.messages.sending.routing.chooser import DestinationChooser
+from brokers.messages.sending.routing.consumers import TargetConsumers
+from brokers.messages.sending.routing.exchanges import TargetExchanges
+from brokers.messages.sending.routing.origin import SourceFinder
+from brokers.rabbitmq.amqp.properties import get_text_property
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.connections import get_amqp_address
+from brokers.registry.models import Broker
+
+logger = logging.getLogger(__name__)
+
+
+def build_message_preparer(
+    spec: Spec,
+    target: Broker,
+    sources: SourceFinder,
+    exchanges: TargetExchanges | None,
+    edit: Edit | None = None,
+) -> MessagePreparer:
+    keeps_user = _has_impersonator_tag(target)
+    if edit is not None and not keeps_user:
+        username = get_amqp_address(target, spec.target_vhost).username
+        keeps_user = get_text_property(edit.properties, "user_id") == username.encode()
+    return MessagePreparer(
+        spec.target,
+        spec.token or "(replay ID)",
+        hold_after=spec.hold_after,
+        impersonates=keeps_user,
+        edit=edit,
+        sources=sources,
+        reader=load_content_reader(spec.queue),
+        header_edits=spec.header_edits,
+        chooser=build_destination_chooser(spec, target, sources, exchanges),
+    )
+
+
+def build_destination_chooser(
+    spec: Spec, target: Broker, sources: SourceFinder, exchanges: TargetExchanges | None
+) -> DestinationChooser:
+    consumers = TargetConsumers(target, spec.target_vhost, sources.target_paths.topology, spec.retry_answers)
+    return DestinationChooser(spec.target, sources, exchanges, consumers)
+
+
+def _has_impersonator_tag(broker: Broker) -> bool:
+    """Return whether the management user may publish with another user's `user_id`."""
+    management = get_api_as_management_user(broker)
+    try:
+        return not broker.amqp_external and "impersonator" in management.whoami().tag_set
+    except BrokerError as error:
+        logger.info("Could not check whether Warren can keep user_id on %s: %s", broker.name, error)
+        return False

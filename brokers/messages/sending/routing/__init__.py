@@ -1,0 +1,1 @@
+"""Finds where a message failed, and the route that leads there."""

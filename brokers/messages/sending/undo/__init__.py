@@ -1,0 +1,1 @@
+"""Writes undo copies, and finds space for them."""

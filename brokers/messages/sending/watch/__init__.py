@@ -1,0 +1,1 @@
+"""Watches what consumers do with a replay's messages."""

@@ -1,0 +1,1 @@
+"""The encrypted store for every message that Warren keeps."""

@@ -1,1 +1,0 @@
-"""Undo copies: the originals of the messages that a replay or a deletion removed."""
