@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import Final
 
-from brokers.messages.content.claims import read_claims
+from brokers.messages.content.source.claims import read_claims
 from brokers.rabbitmq.amqp.fields import decode_value
 from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, SENT_BY, SENT_TO
 from brokers.rabbitmq.libraries import read_message

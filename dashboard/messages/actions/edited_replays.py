@@ -3,8 +3,8 @@
 import hashlib
 from dataclasses import dataclass, fields, replace
 
-from brokers.messages.content.claims import Address
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.source.claims import Address
 from brokers.messages.errors import ReplayError
 from brokers.messages.ledger.spec import Edit, MessageSelection, Spec
 from brokers.messages.sending.preparing.header_edits import apply_header_edits, iter_header_paths

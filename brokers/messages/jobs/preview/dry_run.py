@@ -8,6 +8,7 @@ from dataclasses import replace
 import msgspec
 
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message
 from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
@@ -40,7 +41,7 @@ from brokers.messages.sending.preparing.routes import Routes
 from brokers.messages.sending.preparing.selection_filter import ReplayFilter
 from brokers.messages.sending.routing.destination import Destination
 from brokers.messages.sending.routing.exchanges import TargetExchanges
-from brokers.messages.sending.routing.origin import SourceFinder, load_source_finder
+from brokers.messages.sending.routing.origin import load_source_finder
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import CodecError

@@ -4,8 +4,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from brokers.messages.content.reading import ContentReader
+from brokers.messages.content.source.finder import Source, SourceFinder
 from brokers.messages.sending.preparing.dry_run_report import Risk, RiskCode
-from brokers.messages.sending.routing.origin import Source, SourceFinder
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import get_text_property
 

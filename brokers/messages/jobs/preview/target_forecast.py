@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from contextlib import closing
 
 from brokers.core.units.plurals import format_message_count
+from brokers.messages.content.source.paths import MessagePaths
 from brokers.messages.jobs.preview.target_warnings import ASKED_AT_MOST
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.sending.loop.target_pacer import TargetPacer
@@ -18,7 +19,6 @@ from brokers.messages.sending.preparing.routes import (
     describe_unavailable_queue,
 )
 from brokers.messages.sending.routing.destination import Destination
-from brokers.messages.sending.routing.paths import MessagePaths
 from brokers.messages.sending.watch.queues import QueueMeter
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.registry.connections import get_amqp_address

@@ -4,6 +4,7 @@ import math
 from collections import Counter
 from dataclasses import replace
 
+from brokers.messages.content.source.paths import MessagePaths
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.reading.queues.counts import fetch_queue_counts
 from brokers.messages.reading.queues.facts import get_api_as_management_user
@@ -13,7 +14,6 @@ from brokers.messages.reading.queues.free_space import (
     get_limits_that_reject_messages,
 )
 from brokers.messages.sending.preparing.dry_run_report import DryRun
-from brokers.messages.sending.routing.paths import MessagePaths
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.registry.connections import get_amqp_address

@@ -3,6 +3,7 @@
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.ledger import attachment, doubt_log, ledger
 from brokers.messages.ledger.doubt_log import Cause
@@ -26,7 +27,7 @@ from brokers.messages.sending.preparing.risks import RiskCheck
 from brokers.messages.sending.preparing.routes import Routes
 from brokers.messages.sending.preparing.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.sending.routing.exchanges import TargetExchanges
-from brokers.messages.sending.routing.origin import SourceFinder, load_source_finder
+from brokers.messages.sending.routing.origin import load_source_finder
 from brokers.messages.sending.undo.writer import UndoWriter
 from brokers.messages.sending.watch.monitor import ReplayMonitor
 from brokers.messages.store.safety_copies import get_safety_copies, store_safety_copies

@@ -12,13 +12,13 @@ from typing import Final
 
 from brokers.core import clock
 from brokers.core.text.formats import format_duration
+from brokers.messages.content.source.paths import MessagePaths
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.watch_state import QueueSample
 from brokers.messages.sending.loop.target_probe import FreeSpace
 from brokers.messages.sending.preparing.outgoing import Outgoing
 from brokers.messages.sending.preparing.routes import TargetQueue
 from brokers.messages.sending.routing.destination import Destination
-from brokers.messages.sending.routing.paths import MessagePaths
 from brokers.messages.sending.watch.protection import MAX_STALL_S, TargetFlow
 from brokers.messages.sending.watch.queues import QueueMeter
 from brokers.rabbitmq.amqp.properties import get_text_property

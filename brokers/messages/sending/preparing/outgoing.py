@@ -18,7 +18,6 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
-from brokers.messages.content.claims import Address, read_claims
 from brokers.messages.content.death_history import DEATH, DEATHS
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.content.replay_headers import (
@@ -27,11 +26,12 @@ from brokers.messages.content.replay_headers import (
     REPLAY_KEY,
     decode_count,
 )
+from brokers.messages.content.source.claims import Address, read_claims
+from brokers.messages.content.source.finder import Source, SourceFinder
 from brokers.messages.ledger.spec import Edit, HeaderAction, Target
 from brokers.messages.sending.preparing.header_edits import apply_header_edits
 from brokers.messages.sending.routing.chooser import DestinationChooser
 from brokers.messages.sending.routing.destination import Destination
-from brokers.messages.sending.routing.origin import Source, SourceFinder
 from brokers.rabbitmq.amqp import entries
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field, encode_header_name, encode_value

@@ -3,13 +3,13 @@
 import logging
 
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import Edit, Spec
 from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.sending.preparing.outgoing import MessagePreparer
 from brokers.messages.sending.routing.chooser import DestinationChooser
 from brokers.messages.sending.routing.consumers import TargetConsumers
 from brokers.messages.sending.routing.exchanges import TargetExchanges
-from brokers.messages.sending.routing.origin import SourceFinder
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.connections import get_amqp_address

@@ -5,8 +5,9 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Final
 
-from brokers.messages.content.claims import read_claims
 from brokers.messages.content.grouping import compute_group
+from brokers.messages.content.source.claims import read_claims
+from brokers.messages.content.source.finder import Source, SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message
 from brokers.messages.ledger.spec import Spec
@@ -18,7 +19,6 @@ from brokers.messages.sending.publishing.property_checks import check_message
 from brokers.messages.sending.publishing.publisher import fetch_publish_rules
 from brokers.messages.sending.routing.destination import Destination
 from brokers.messages.sending.routing.exchanges import TargetExchanges
-from brokers.messages.sending.routing.origin import Source, SourceFinder
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property

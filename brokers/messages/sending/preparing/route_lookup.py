@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Iterable
 
-from brokers.messages.content.claims import Address
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.source.claims import Address
 from brokers.messages.errors import ReplayError
 from brokers.messages.ledger.spec import HOLD_NONE, Spec, Target
 from brokers.messages.sending.preparing.outgoing import MessagePreparer

@@ -4,12 +4,12 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from brokers.messages.content.claims import Address
+from brokers.messages.content.source.claims import Address
+from brokers.messages.content.source.finder import Source, SourceFinder
 from brokers.messages.ledger.spec import Target
 from brokers.messages.sending.routing.consumers import TargetConsumers
 from brokers.messages.sending.routing.destination import Destination
 from brokers.messages.sending.routing.exchanges import TargetExchanges
-from brokers.messages.sending.routing.origin import Source, SourceFinder
 from brokers.messages.sending.routing.queue_routes import QueueRouteChooser
 from brokers.messages.store import safety_copies
 

@@ -13,7 +13,7 @@ from brokers.access.state import fetch_user_permissions, get_management_api
 from brokers.access.usage.models import Observation
 from brokers.access.usage.operations import UsageOperation
 from brokers.core import clock
-from brokers.messages.content.claims import Address
+from brokers.messages.content.source.claims import Address
 from brokers.messages.reading.queues.facts import fetch_queue_record
 from brokers.messages.sending.routing.choices import RETRIES, load_choice
 from brokers.rabbitmq.errors import BrokerError, UnreachableError

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.messages.content.claims import Address
+from brokers.messages.content.source.claims import Address
 from brokers.rabbitmq.permissions.model import PermissionRow
 
 CANNOT_KEEP_KEY: Final = "Warren can't keep the routing key."

@@ -11,7 +11,7 @@ from functools import cache
 from hashlib import blake2b
 from typing import Final, Literal
 
-from brokers.messages.content.claims import Address
+from brokers.messages.content.source.claims import Address
 from brokers.messages.errors import ReplayError
 from brokers.messages.sending.routing.destination import Destination
 from brokers.rabbitmq.amqp.connection import Connection

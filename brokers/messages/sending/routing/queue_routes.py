@@ -8,13 +8,13 @@ from typing import Final
 import msgspec
 
 from brokers.core.text.wording import format_truncated_list
-from brokers.messages.content.claims import Address
+from brokers.messages.content.source.claims import Address
+from brokers.messages.content.source.finder import Source
+from brokers.messages.content.source.paths import MessagePaths
 from brokers.messages.ledger.spec import Target
 from brokers.messages.sending.routing.consumers import RetryAccess, TargetConsumers
 from brokers.messages.sending.routing.destination import Destination, explain_key_obstacle
 from brokers.messages.sending.routing.exchanges import TargetExchanges, name_replay_route
-from brokers.messages.sending.routing.origin import Source
-from brokers.messages.sending.routing.paths import MessagePaths
 from brokers.rabbitmq.own_queues import is_replay_exchange
 
 _MAX_NAMED: Final = 5

@@ -10,13 +10,13 @@ from itertools import starmap
 
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
+from brokers.messages.content.source.paths import MessagePaths
 from brokers.messages.followed.give_way import suspend_auto_scans
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import report_stall
 from brokers.messages.ledger.watch_state import STATS_LAG_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
 from brokers.messages.sending.batch import ReplayMessage
 from brokers.messages.sending.preparing.routes import Route
-from brokers.messages.sending.routing.paths import MessagePaths
 from brokers.messages.sending.watch.check import check_failure_queues, count_retrying_messages
 from brokers.messages.sending.watch.collecting import follow_collecting, request_unread_messages
 from brokers.messages.sending.watch.crash_loss import can_lose_dead_letters

@@ -1,10 +1,10 @@
 """Headers that are inherited, stale or forged, checked against a topology."""
 
 from brokers.messages.content.grouping import compute_group
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import Target
 from brokers.messages.sending.preparing.outgoing import MessagePreparer
 from brokers.messages.sending.routing.chooser import CONFLICT
-from brokers.messages.sending.routing.origin import SourceFinder
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.brokers.rabbitmq.libraries.samples import Sample

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.grouping import compute_group
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import Edit, Target
 from brokers.messages.sending.preparing.outgoing import REPLAYS, MessagePreparer, Outgoing
-from brokers.messages.sending.routing.origin import SourceFinder
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Decimal, Field
 from brokers.rabbitmq.amqp.properties import NONE, decode_headers

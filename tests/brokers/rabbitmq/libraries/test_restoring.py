@@ -5,10 +5,10 @@ import json
 from typing import Any
 
 from brokers.messages.content.reading import ContentReader
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.sending.preparing.outgoing import MessagePreparer, Outgoing
 from brokers.messages.sending.preparing.selection_filter import ReplayFilter
-from brokers.messages.sending.routing.origin import SourceFinder
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.libraries import read_message, restore_message

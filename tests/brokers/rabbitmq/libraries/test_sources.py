@@ -1,7 +1,7 @@
 """Finding a message's source queue in the topology."""
 
-from brokers.messages.content.claims import Claims
-from brokers.messages.sending.routing.origin import SourceFinder
+from brokers.messages.content.source.claims import Claims
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.support.cases import all_cases

@@ -1,7 +1,7 @@
 """Reads what a message's headers claim about its past.
 
 Any header can be inherited from an upstream message, left by an earlier replay or written by another tool.
-`origin.SourceFinder` checks the claims against the topology.
+`finder.SourceFinder` checks the claims against the topology.
 """
 
 from dataclasses import dataclass, replace

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property, lru_cache
 
-from brokers.messages.content.claims import Address
+from brokers.messages.content.source.claims import Address
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.libraries.catalog import is_delay_queue as is_library_delay_queue
