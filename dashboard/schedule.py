@@ -111,9 +111,9 @@ TASKS = (
     # Of two concurrent updates, only one commits. Without a lease, a killed worker delays nothing.
     PeriodicTask(
         label="Archive indexing",
-        run="brokers.messages.index.archive.index_changed_archives",
+        run="brokers.messages.index.upkeep.index_changed_archives",
         interval_s=0.5,
-        needs_rows="brokers.messages.index.archive_index.due_check.CHANGED_ARCHIVES",
+        needs_rows="brokers.messages.index.due_check.CHANGED_ARCHIVES",
         lease=False,
         queue=QUEUE,
     ),

@@ -7,7 +7,7 @@ from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
 from brokers.messages.follow.collecting import COLLECT
-from brokers.messages.index.archive_index.changes import mark_archive_changed
+from brokers.messages.index.changes import mark_archive_changed
 from brokers.messages.index.store import SCAN
 from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.models import Scan

@@ -1,6 +1,6 @@
 """The periodic cleanup of scans."""
 
-from brokers.messages.index.archive import verify_archive_scans
+from brokers.messages.index.upkeep import verify_archive_scans
 from brokers.messages.jobs.peek import job as scans
 
 

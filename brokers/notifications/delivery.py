@@ -22,7 +22,7 @@ from brokers.core.leases import Lease
 from brokers.findings.models import SYSTEM_GROUP_PREFIX, SystemProblem
 from brokers.jobs.periodic import calls
 from brokers.jobs.periodic.parts import record_skip, run_part, store_part_results
-from brokers.messages.jobs.peek.job import ScanOutdatedError
+from brokers.messages.index.upkeep import ScanOutdatedError
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import decrypt_settings, requeue_undelivered_alerts

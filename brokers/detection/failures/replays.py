@@ -7,7 +7,7 @@ from django.db.models import Exists, OuterRef, Q
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.followed.collected import is_collected
-from brokers.messages.index.archive_index.layout import load_manifest
+from brokers.messages.index.layout import load_manifest
 from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
 from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.ledger.replay_job import build_queue_lock_key

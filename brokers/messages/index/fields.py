@@ -12,9 +12,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.messages.index.archive_index.layout import BlockRows, load_manifest
 from brokers.messages.index.extract import is_key_field, is_short_text
 from brokers.messages.index.index import MAX_NAMES, Mask, ScanIndex
+from brokers.messages.index.layout import BlockRows, load_manifest
 from brokers.messages.index.records import iter_spans
 from brokers.messages.index.store import ScanUnavailableError, iter_chunks, read_chunk
 from brokers.messages.index.values import Fields, decode_column

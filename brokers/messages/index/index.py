@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.messages.identity import DIGEST_SIZE
-from brokers.messages.index.archive_index.layout import ARCHIVE_RECORD, BlockRows, load_manifest
+from brokers.messages.index.layout import ARCHIVE_RECORD, BlockRows, load_manifest
 from brokers.messages.index.records import RECORD, Removal, Segment, iter_spans
 from brokers.messages.index.store import ScanUnavailableError, decrypt_value, iter_chunks, read_chunk
 from brokers.messages.models import Scan, ScanChunk, ScanGroup

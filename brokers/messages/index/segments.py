@@ -12,7 +12,7 @@ from django.db.models import Max
 
 from brokers.core.batch_delete import delete_in_batches
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.index.archive_index.reading import iter_archived_messages
+from brokers.messages.index.archived import iter_archived_messages
 from brokers.messages.index.index import ScanIndex, load_index
 from brokers.messages.index.records import Segment
 from brokers.messages.index.store import StoredMessage, read_chunk, write_chunk

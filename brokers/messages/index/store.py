@@ -1,5 +1,6 @@
 """Stores queue scans in encrypted form, and defines their size limits and expiry time."""
 
+import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import wraps
@@ -12,6 +13,7 @@ from django.db.models import Q, QuerySet, Sum
 from brokers.core import clock
 from brokers.core.batch_delete import delete_in_batches
 from brokers.core.clock import DAY_MS
+from brokers.jobs.models import Job, JobState
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import MessagesError
 from brokers.messages.models import NEVER_MS, Scan, ScanChunk
@@ -159,3 +161,18 @@ def _get_cipher(scan: Scan) -> AESGCM:
     if cipher is None:
         raise ScanUnavailableError("These copies were encrypted with a key that is no longer in the key list.")
     return cipher
+
+
+def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
+    """Return a queue's scan jobs, newest first."""
+    source = build_scan_lock_key(broker_id, vhost, queue)
+    # Only restoring a backup pauses a scan, and nothing resumes it.
+    return Job.objects.filter(kind=SCAN, source=source).exclude(state=JobState.PAUSED).order_by("-pk")
+
+
+def build_scan_lock_key(broker_id: int, vhost: str, queue: str) -> str:
+    """Return the lock key that allows only one job per scan at a time.
+
+    It differs from the key that replays use, so that a paused replay doesn't prevent a scan.
+    """
+    return json.dumps([SCAN, broker_id, vhost, queue])

@@ -12,7 +12,7 @@ import numpy as np
 from django.http import QueryDict
 
 from brokers.messages.content.reading import load_content_reader
-from brokers.messages.index.archive_index.reading import count_damaged_messages
+from brokers.messages.index.archived import count_damaged_messages
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.selection import SelectedMessages, Selection
 from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages

@@ -11,8 +11,9 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.jobs.models import LIVE
 from brokers.jobs.services import BusyError, JobEndedError, cancel_job
-from brokers.messages.index.archive import find_archive, update_archive_scan
-from brokers.messages.index.archive_index.changes import mark_archive_changed
+from brokers.messages.index.changes import mark_archive_changed
+from brokers.messages.index.store import get_scan_jobs
+from brokers.messages.index.upkeep import find_archive, update_archive_scan
 from brokers.messages.jobs.peek import job as scanning
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
 from brokers.registry.models import Broker
@@ -48,7 +49,7 @@ def start_scan(
 def cancel_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> None:
     """Stop a scan that is in progress. The previous scan stays available. An archive has no scan job to stop."""
     with _begin_audited_scan_action(actor, "cancel_scan", broker, vhost, queue):
-        for job in () if is_archive else scanning.get_scan_jobs(broker.pk, vhost, queue).filter(state__in=LIVE):
+        for job in () if is_archive else get_scan_jobs(broker.pk, vhost, queue).filter(state__in=LIVE):
             with suppress(JobEndedError):
                 cancel_job(job.pk)
 

@@ -11,8 +11,7 @@ from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url, build_place_query
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.index.removals import get_last_replay_ms
-from brokers.messages.index.store import count_remaining_messages
-from brokers.messages.jobs.peek.job import get_scan_jobs
+from brokers.messages.index.store import count_remaining_messages, get_scan_jobs
 from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.reading.peek.reach import estimate_scan_capacity
 from brokers.messages.store.safety_copies import get_removed_messages

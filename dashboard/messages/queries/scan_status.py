@@ -8,9 +8,9 @@ from brokers.core import clock
 from brokers.core.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.jobs.services import get_worker_last_seen
-from brokers.messages.index.archive import find_archive, is_outdated, update_archive_scan
-from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages, find_latest_scan
-from brokers.messages.jobs.peek.job import ScanOutdatedError, get_scan_jobs, refresh_scan
+from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages, find_latest_scan, get_scan_jobs
+from brokers.messages.index.upkeep import ScanOutdatedError, find_archive, is_outdated, update_archive_scan
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import Scan
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission

@@ -6,9 +6,9 @@ from typing import Final
 
 from brokers.core import clock
 from brokers.messages.followed.collected import get_collected_queues
-from brokers.messages.index.archive import Archive, list_archives, update_archive_scan
 from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
-from brokers.messages.jobs.peek.job import ScanOutdatedError, refresh_scan
+from brokers.messages.index.upkeep import Archive, ScanOutdatedError, list_archives, update_archive_scan
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import Scan
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.collected import get_current_scans

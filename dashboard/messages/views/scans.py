@@ -25,10 +25,9 @@ from brokers.messages.followed.collected import is_collected
 from brokers.messages.index.index import load_summary
 from brokers.messages.index.removals import get_last_replay_ms
 from brokers.messages.index.selection import Selection, select_messages
-from brokers.messages.index.store import MAX_MESSAGES, retry_if_rescanned
+from brokers.messages.index.store import MAX_MESSAGES, get_scan_jobs, retry_if_rescanned
 from brokers.messages.index.variants import count_variants
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.jobs.peek.job import get_scan_jobs
 from brokers.messages.models import Scan
 from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
 from brokers.messages.reading.queue_lock import get_read_progress

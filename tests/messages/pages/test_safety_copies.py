@@ -8,7 +8,7 @@ from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import Job
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.index.archive import list_archives
+from brokers.messages.index.upkeep import list_archives
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, Place

@@ -12,16 +12,16 @@ from brokers.core import clock
 from brokers.core.due_queries import has_rows
 from brokers.jobs.models import Job
 from brokers.messages.content.models import FailureMapping, MaskingRule
-from brokers.messages.index import analysis, store
-from brokers.messages.index.archive_index import arrivals, departures, update
-from brokers.messages.index.archive_index.due_check import CHANGED_ARCHIVES
+from brokers.messages.index import analysis, arrivals, departures, store, update
+from brokers.messages.index.due_check import CHANGED_ARCHIVES
 from brokers.messages.index.fields import load_columns, summarize_fields
 from brokers.messages.index.index import load_index
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.index.upkeep import ScanOutdatedError
 from brokers.messages.index.variants import count_variants
 from brokers.messages.jobs.erase.peeks import erase_from_scans
-from brokers.messages.jobs.peek.job import ScanOutdatedError, refresh_scan
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
 from brokers.messages.store.contents import erase_messages, read_content

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from brokers.messages.index import analysis, archive, draft
+from brokers.messages.index import analysis, draft, upkeep
 from brokers.messages.index.index import load_index
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.selection import Selection, select_messages
@@ -92,7 +92,7 @@ def test_rescan_can_be_stopped_during_its_analysis(here, vhost, shop, admin, mon
 
 
 def test_large_archive_is_indexed_in_the_background(here, vhost, shop, admin, monkeypatch):
-    monkeypatch.setattr(archive, "_SMALL", 5)
+    monkeypatch.setattr(upkeep, "_SMALL", 5)
     archiving.archive_messages(here, vhost, "dead", 9, "sam")
     page = Page.open(admin, f"/brokers/{here.pk}/archive", vhost=vhost, name="dead")
     assert "Indexing the archive: 0 of 9" in page.text

@@ -14,8 +14,8 @@ import zstandard
 from django.db import connection
 
 from brokers.messages.files import spool
-from brokers.messages.index.archive import list_archives, update_archive_scan
 from brokers.messages.index.store import find_latest_scan
+from brokers.messages.index.upkeep import list_archives, update_archive_scan
 from brokers.messages.ledger.attachment import Attachment, save_attachment
 from brokers.messages.ledger.spec import Edit, Target
 from brokers.messages.reading.peek.report import PeekedMessage

@@ -9,10 +9,10 @@ import pika
 from brokers.core.due_queries import has_rows
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.index import store
-from brokers.messages.index.archive import index_changed_archives
-from brokers.messages.index.archive_index.due_check import CHANGED_ARCHIVES
+from brokers.messages.index.due_check import CHANGED_ARCHIVES
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.store import SCAN
+from brokers.messages.index.upkeep import index_changed_archives
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.models import Scan
 from brokers.registry.models import Broker

@@ -9,7 +9,6 @@ from django.db import transaction
 from brokers.jobs.models import LIVE
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.index import store
-from brokers.messages.index.archive import erase_from_archive_scan, is_outdated
 from brokers.messages.index.draft import renumber
 from brokers.messages.index.fields import load_columns
 from brokers.messages.index.group_rows import build_scan_groups, remove_message_text
@@ -17,8 +16,10 @@ from brokers.messages.index.index import Mask, ScanIndex, load_index, load_summa
 from brokers.messages.index.records import RemovalKind
 from brokers.messages.index.removals import exclude_removed_messages_from_scan
 from brokers.messages.index.segments import NO_CONTENT, delete_unused_segments
+from brokers.messages.index.store import get_scan_jobs
+from brokers.messages.index.upkeep import erase_from_archive_scan, is_outdated
 from brokers.messages.index.values import SegmentText, iter_fields
-from brokers.messages.jobs.peek.job import discard_scans, get_scan_jobs
+from brokers.messages.jobs.peek.job import discard_scans
 from brokers.messages.models import NEVER_MS, Scan, ScanChunk
 
 Kind = ScanChunk.Kind

@@ -1,6 +1,5 @@
 """Runs scan jobs and keeps stored scans up to date."""
 
-import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
@@ -16,12 +15,12 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.messages.index import store
 from brokers.messages.index.analysis import analyze_scan
-from brokers.messages.index.archive import is_outdated, refresh_archive_scan
 from brokers.messages.index.draft import Draft, get_next_revision
 from brokers.messages.index.index import load_index
 from brokers.messages.index.removals import exclude_removed_messages_from_scan
 from brokers.messages.index.signals import queue_scanned
-from brokers.messages.index.store import SCAN
+from brokers.messages.index.store import SCAN, build_scan_lock_key, get_scan_jobs
+from brokers.messages.index.upkeep import ScanOutdatedError, is_outdated, refresh_archive_scan
 from brokers.messages.jobs.peek.sources import QueueRead, draft_queue_scan
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, ScanGroup
 from brokers.messages.sending.watch.results import classify_arrivals_in_scan
@@ -29,22 +28,6 @@ from brokers.registry.models import Broker
 
 # After a failed analysis, requests don't start another one for this long.
 _RETRY_MS: Final = 60_000
-
-
-class ScanOutdatedError(store.ScanUnavailableError):
-    """The masking rules or schemas have changed, so the scan must be reanalyzed before it is shown."""
-
-    def __init__(self) -> None:
-        super().__init__(
-            "Warren is updating these groups after an upgrade or a change to the message settings. Try again shortly."
-        )
-
-
-def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
-    """Return a queue's scan jobs, newest first."""
-    source = _build_scan_lock_key(broker_id, vhost, queue)
-    # Only restoring a backup pauses a scan, and nothing resumes it.
-    return Job.objects.filter(kind=SCAN, source=source).exclude(state=JobState.PAUSED).order_by("-pk")
 
 
 def start_scan(
@@ -180,7 +163,7 @@ def _enforce_storage_limit() -> None:
 
 
 def _enqueue_scan_job(broker: Broker, vhost: str, queue: str, by_whom: str, **params: int) -> Job:
-    source = _build_scan_lock_key(broker.pk, vhost, queue)
+    source = build_scan_lock_key(broker.pk, vhost, queue)
     for paused in Job.objects.filter(kind=SCAN, source=source, state=JobState.PAUSED):
         with suppress(jobs.JobEndedError):
             jobs.cancel_job(paused.pk)
@@ -192,11 +175,3 @@ def _enqueue_scan_job(broker: Broker, vhost: str, queue: str, by_whom: str, **pa
         params={"vhost": vhost, "queue": queue, **params},
         by_whom=by_whom,
     )
-
-
-def _build_scan_lock_key(broker_id: int, vhost: str, queue: str) -> str:
-    """Return the lock key that allows only one job per scan at a time.
-
-    It differs from the key that replays use, so that a paused replay doesn't prevent a scan.
-    """
-    return json.dumps([SCAN, broker_id, vhost, queue])

@@ -9,9 +9,8 @@ import numpy as np
 
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.index import store
-from brokers.messages.index.archive_index.editor import IndexEditor
-from brokers.messages.index.archive_index.layout import IndexedGroup, Tally
-from brokers.messages.index.archive_index.reading import iter_archived_messages
+from brokers.messages.index.archived import iter_archived_messages
+from brokers.messages.index.editor import IndexEditor
 from brokers.messages.index.extract import summarize_group
 from brokers.messages.index.group_rows import (
     COUNTED_FIELDS,
@@ -24,6 +23,7 @@ from brokers.messages.index.group_rows import (
     save_repeated_failures,
 )
 from brokers.messages.index.index import GroupSummary, load_summary
+from brokers.messages.index.layout import IndexedGroup, Tally
 from brokers.messages.index.signals import Arrival
 from brokers.messages.index.variants import find_shared_text
 from brokers.messages.models import ScanGroup

@@ -14,11 +14,11 @@ from brokers.core import clock
 from brokers.jobs.periodic.parts import run_part
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.index import store
-from brokers.messages.index.archive_index.changes import get_archive_scans, mark_archive_changed
-from brokers.messages.index.archive_index.editor import IndexEditor
-from brokers.messages.index.archive_index.update import run_step
+from brokers.messages.index.changes import get_archive_scans, mark_archive_changed
+from brokers.messages.index.editor import IndexEditor
 from brokers.messages.index.extract import get_analysis_version
 from brokers.messages.index.signals import archive_scanned
+from brokers.messages.index.update import run_step
 from brokers.messages.models import Scan
 from brokers.messages.store.space import count_messages_by_queue
 from brokers.registry.models import Broker
@@ -174,3 +174,12 @@ def _try_step(scan: Scan, erased: Collection[bytes] = ()) -> bool | None:
             store.delete_scans(unchanged)
             mark_archive_changed(scan.broker_id, scan.vhost, scan.queue)
         return None
+
+
+class ScanOutdatedError(store.ScanUnavailableError):
+    """The masking rules or schemas have changed, so the scan must be reanalyzed before it is shown."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "Warren is updating these groups after an upgrade or a change to the message settings. Try again shortly."
+        )

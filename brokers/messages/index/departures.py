@@ -11,8 +11,8 @@ import numpy as np
 from django.db.models import Count, F, QuerySet, Sum
 
 from brokers.core.clock import HOUR_MS
-from brokers.messages.index.archive_index.editor import IndexEditor
-from brokers.messages.index.archive_index.layout import Block, TextState
+from brokers.messages.index.editor import IndexEditor
+from brokers.messages.index.layout import Block, TextState
 from brokers.messages.index.records import Removal, RemovalKind, iter_spans
 from brokers.messages.index.store import KEPT_MS
 from brokers.messages.models import EXPIRY, ArchivedMessage, FailureGroup, GroupEvent, Place

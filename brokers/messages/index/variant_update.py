@@ -9,9 +9,9 @@ from typing import Final
 
 import numpy as np
 
-from brokers.messages.index.archive_index.editor import IndexEditor
-from brokers.messages.index.archive_index.layout import Block, IndexedGroup
+from brokers.messages.index.editor import IndexEditor
 from brokers.messages.index.extract import ERROR
+from brokers.messages.index.layout import Block, IndexedGroup
 from brokers.messages.index.records import iter_spans
 from brokers.messages.index.variants import MAX_VARIANTS, OTHER_VARIANTS, VariantFinder, compute_variant_key, hide_words
 

@@ -12,9 +12,8 @@ import numpy as np
 
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.index.analysis import ANALYZED_COLUMNS, get_error_kind, has_room_for_group
-from brokers.messages.index.archive_index.editor import IndexEditor
-from brokers.messages.index.archive_index.layout import ARCHIVE_RECORD, Block, BlockRows, IndexedGroup, TextState
-from brokers.messages.index.archive_index.reading import LoadedMessage, iter_archived_messages
+from brokers.messages.index.archived import LoadedMessage, iter_archived_messages
+from brokers.messages.index.editor import IndexEditor
 from brokers.messages.index.extract import (
     ERROR,
     IndexEntry,
@@ -23,6 +22,7 @@ from brokers.messages.index.extract import (
     iter_index_entries,
 )
 from brokers.messages.index.group_rows import OTHER
+from brokers.messages.index.layout import ARCHIVE_RECORD, Block, BlockRows, IndexedGroup, TextState
 from brokers.messages.index.records import iter_spans
 from brokers.messages.index.regrouping import Regrouping
 from brokers.messages.index.segments import SEGMENT_BYTES, SEGMENT_MESSAGES

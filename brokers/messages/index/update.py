@@ -10,20 +10,20 @@ from brokers.jobs.models import Job
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.index.analysis import has_room_for_group
-from brokers.messages.index.archive_index.arrivals import Analyzer
-from brokers.messages.index.archive_index.departures import Departures
-from brokers.messages.index.archive_index.editor import REPLACED_KEPT_MS, IndexEditor
-from brokers.messages.index.archive_index.group_totals import GROWTH_MS, GroupTotals, update_growth
-from brokers.messages.index.archive_index.reading import (
+from brokers.messages.index.archived import (
     get_readable_messages,
     list_damaged_segments,
     list_ids_after,
     list_unreadable_keys,
 )
-from brokers.messages.index.archive_index.variant_update import assign_new_variants, learn_variants
+from brokers.messages.index.arrivals import Analyzer
+from brokers.messages.index.departures import Departures
+from brokers.messages.index.editor import REPLACED_KEPT_MS, IndexEditor
 from brokers.messages.index.extract import get_analysis_version
 from brokers.messages.index.group_rows import OTHER
+from brokers.messages.index.group_totals import GROWTH_MS, GroupTotals, update_growth
 from brokers.messages.index.signals import Arrival, failures_collected
+from brokers.messages.index.variant_update import assign_new_variants, learn_variants
 from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.store.group_keys import save_missing_group_keys
 

@@ -11,11 +11,11 @@ from numpy.typing import NDArray
 
 from brokers.core import clock
 from brokers.messages.index import store
-from brokers.messages.index.archive_index.changes import get_archive_scans
-from brokers.messages.index.archive_index.layout import Block, BlockRows, Tally, TextState, load_manifest
+from brokers.messages.index.changes import get_archive_scans
 from brokers.messages.index.draft import renumber
 from brokers.messages.index.fields import collect_block_columns
 from brokers.messages.index.index import MAX_NAMES
+from brokers.messages.index.layout import Block, BlockRows, Tally, TextState, load_manifest
 from brokers.messages.index.records import Segment, iter_spans
 from brokers.messages.index.values import SegmentText
 from brokers.messages.models import Scan, ScanChunk
