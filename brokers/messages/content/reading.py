@@ -41,6 +41,7 @@ __all__ = [
     "ContentReader",
     "iter_with_reader",
     "load_content_reader",
+    "load_queue_reader",
     "validate_message_is_unmasked",
 ]
 
@@ -67,6 +68,8 @@ class ContentReader:
     settings: ContentSettings = ContentSettings()  # noqa: RUF009 - immutable
     queue: str = ""
     is_revealed: bool = False
+    # The broker's ID and the vhost, if the reader has to find source queues.
+    place: tuple[int, str] | None = None
 
     @property
     def version(self) -> str:
@@ -119,12 +122,17 @@ def load_content_reader(queue: str = "") -> ContentReader:
     return ContentReader(load_settings(), queue)
 
 
+def load_queue_reader(broker_id: int, vhost: str, queue: str) -> ContentReader:
+    """Like `load_content_reader`, for a caller that needs group keys, source queues or the analysis version."""
+    return ContentReader(load_settings(), queue, place=(broker_id, vhost))
+
+
 def iter_with_reader[T](messages: Iterable[T], reader: ContentReader) -> Iterator[tuple[T, ContentReader]]:
     """Pair each message with a reader that is reloaded for each batch, so that a new masking rule applies."""
     left, ends_at = 0, 0.0
     for message in messages:
         if not reader.is_revealed and (left <= 0 or clock.monotonic() >= ends_at):
-            reader = load_content_reader(reader.queue)
+            reader = replace(reader, settings=load_settings())
             left, ends_at = _BATCH_MESSAGES, clock.monotonic() + _BATCH_S
         left -= 1
         yield message, reader

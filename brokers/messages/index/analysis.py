@@ -10,7 +10,7 @@ from django.db.models.functions import Length
 from numpy.typing import NDArray
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.content.reading import ContentReader, load_content_reader
+from brokers.messages.content.reading import ContentReader, load_queue_reader
 from brokers.messages.index import store
 from brokers.messages.index.draft import Draft, renumber
 from brokers.messages.index.extract import ERROR, IndexEntry, get_analysis_version, iter_index_entries
@@ -38,7 +38,7 @@ def analyze_scan(scan: Scan, draft: Draft, running: RunningJob) -> None:
 
     Raises StopJob and ScanUnavailableError.
     """
-    reader, index = load_content_reader(scan.queue), draft.index
+    reader, index = load_queue_reader(scan.broker_id, scan.vhost, scan.queue), draft.index
     version, regrouping = get_analysis_version(reader), Regrouping(scan, reader)
     if scan.version != version:
         with running.transaction():
@@ -67,8 +67,7 @@ def analyze_scan(scan: Scan, draft: Draft, running: RunningJob) -> None:
         current.update(stored_bytes=scan.chunks.aggregate(size=Sum(Length("sealed")))["size"])
         scan.refresh_from_db()
         save_scan_groups(scan, index, groups, growth)
-        for scanned in groups:
-            regrouping.copy_history(scanned.group)
+        regrouping.carry_over(groups)
         record_repeated_failures(scan, index, groups)
 
 

@@ -3,10 +3,12 @@
 That happens when a failure mapping changes, or when a scan is analyzed again with a new grouping version.
 """
 
+from collections.abc import Sequence
+
 from django.db.models import Q
 
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.models import FailureGroup, GroupEvent, Scan
+from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 
@@ -43,7 +45,12 @@ class Regrouping:
             if group is not None and (last_key or (failed_s or 0) * 1000 <= group.read_ms):
                 self._former_keys.setdefault(key, set()).add(former)
 
-    def copy_history(self, group: FailureGroup) -> None:
+    def carry_over(self, rows: Sequence[ScanGroup]) -> None:
+        """Call this with a scan's changed groups, in the transaction that has saved them."""
+        for row in rows:
+            self._copy_history(row.group)
+
+    def _copy_history(self, group: FailureGroup) -> None:
         """Give a group the history of its messages' former groups. Those groups keep theirs."""
         former = [self._with_history[key] for key in self._former_keys.get(group.key, ())]
         if not former:

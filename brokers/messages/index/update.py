@@ -7,7 +7,7 @@ from django.db import transaction
 from django.db.models import Max
 
 from brokers.jobs.models import Job
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.index.analysis import has_room_for_group
 from brokers.messages.index.archived import (
@@ -45,7 +45,7 @@ class _Step:
     def __init__(self, scan: Scan) -> None:
         self._scan = scan
         self._place = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
-        self._reader = load_content_reader(scan.queue)
+        self._reader = load_queue_reader(scan.broker_id, scan.vhost, scan.queue)
         self._version = get_analysis_version(self._reader)
         self._editor = IndexEditor(scan)
         self._manifest = self._editor.manifest
@@ -119,8 +119,7 @@ class _Step:
             scan.refresh_from_db()
             totals.save({arrival.replay_token for found in analyzer.arrivals.values() for arrival in found} - {""})
             self._departures.save_events()
-            for row in totals.rows:
-                analyzer.regrouping.copy_history(row.group)
+            analyzer.regrouping.carry_over(totals.rows)
             if failures is not None:
                 failures_collected.send(Scan, scan=scan, failures=failures)
 

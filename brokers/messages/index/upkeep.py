@@ -12,7 +12,7 @@ from django.db.models import F
 
 from brokers.core import clock
 from brokers.jobs.periodic.parts import run_part
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.index import store
 from brokers.messages.index.changes import get_archive_scans, mark_archive_changed
 from brokers.messages.index.editor import IndexEditor
@@ -119,7 +119,7 @@ def erase_from_archive_scan(broker_id: int, vhost: str, queue: str, digests: Col
 
 
 def is_outdated(scan: Scan) -> bool:
-    return scan.version != get_analysis_version(load_content_reader(scan.queue))
+    return scan.version != get_analysis_version(load_queue_reader(scan.broker_id, scan.vhost, scan.queue))
 
 
 def _open_scan(broker_id: int, vhost: str, queue: str) -> Scan:

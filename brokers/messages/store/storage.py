@@ -11,7 +11,7 @@ from brokers.core.large_tables import match_ids, match_unindexed
 from brokers.jobs.models import Job
 from brokers.messages.batching import split_into_batches
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.content.reading import ContentReader, load_content_reader
+from brokers.messages.content.reading import ContentReader, load_queue_reader
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place
 from brokers.messages.store import segments
@@ -86,7 +86,7 @@ def insert_messages(
 
     If `notes` or `digests` is given, it must have one item per message. `digests` and `reader` only save time.
     """
-    group_keys = compute_initial_group_keys(reader or load_content_reader(queue), messages)
+    group_keys = compute_initial_group_keys(reader or load_queue_reader(broker.pk, vhost, queue), messages)
     digests = digests or [hash_message(message) for message in messages]
     now_ms = clock.now_ms()
     expires_ms = None if ttl_ms is None else now_ms + ttl_ms

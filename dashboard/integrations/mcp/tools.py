@@ -17,7 +17,7 @@ from django.utils.html import strip_tags
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_url
 from brokers.core.units.plurals import pluralize
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.reading.peek.filtering import PeekFilter
 from brokers.messages.reading.queues.descriptions import describe_peek
@@ -241,7 +241,7 @@ def failed_messages(
         )
     except (ActionRefusedError, RefusedError) as error:
         raise ToolCallError(str(error)) from error
-    reader = load_content_reader(queue)
+    reader = load_queue_reader(row.pk, vhost, queue)
     examples = {message.position: reader.read(message.raw) for message in scan.messages}
     lines = [f"Messages read: {scan.peek.count}. {scan.peek.warning}"]
     if scan.peek.count > scan.peek.archived and _is_delivery_limit_affected_by_peek(scan.peek.plan):

@@ -11,7 +11,7 @@ import msgspec
 import numpy as np
 from django.http import QueryDict
 
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.index.archived import count_damaged_messages
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.selection import SelectedMessages, Selection
@@ -140,7 +140,7 @@ def _apply_filters(found: ScanSelection, request: ReplayRequest) -> SelectedMess
         filters = msgspec.structs.replace(filters, text="")
     rows = selected.rows.tolist()
     if not filters.selects_all:
-        matcher = ReplayFilter(filters, load_content_reader(request.queue))
+        matcher = ReplayFilter(filters, load_queue_reader(found.scan.broker_id, request.vhost, request.queue))
         messages = (stored.raw for stored in iter_messages(found.scan, selected.index, rows))
         rows = (
             row

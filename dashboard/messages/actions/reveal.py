@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from brokers.messages.content.reading import ContentReader, load_content_reader
+from brokers.messages.content.reading import ContentReader, load_content_reader, load_queue_reader
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission
@@ -21,7 +21,7 @@ def get_masked_or_unmasked_content_reader(
     The user asks by giving a `reason`. The reason is recorded in the audit log, along with any extra keyword arguments,
     which should identify the messages. Raises RefusedError and ActionRefusedError.
     """
-    reader = load_content_reader(queue)
+    reader = load_queue_reader(broker.pk, vhost, queue)
     if not reason.strip() or not reader.has_masking_rules:
         return reader
     authorize_reveal(actor, broker, vhost, queue, reason, **messages)

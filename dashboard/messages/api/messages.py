@@ -8,7 +8,7 @@ from typing import Any
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router
 
-from brokers.messages.content.reading import load_content_reader, validate_message_is_unmasked
+from brokers.messages.content.reading import load_queue_reader, validate_message_is_unmasked
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
@@ -216,7 +216,7 @@ def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[sh
     messages = archiving.search_archive(messages, query.text, group=query.group)
     total = messages.count()
     rows = iter_loaded_messages(messages.values_list("pk", flat=True)[query.page_slice])
-    reader = load_content_reader(query.queue)
+    reader = load_queue_reader(broker.pk, query.vhost, query.queue)
     return build_json_response(
         build_page(request, query, [shapes.serialize_archived_message(row, reader) for row in rows], total)
     )

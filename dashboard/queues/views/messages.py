@@ -19,7 +19,7 @@ from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_content_reader, load_queue_reader
 from brokers.messages.index.segments import find_message
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.jobs.archive import archiving
@@ -196,9 +196,8 @@ def _peek_messages(
     except ValueError as error:
         detail = "Enter an offset (1200), a time (2026-11-23 03:04), first or last."
         raise ActionRefusedError(detail) from error
-    return group_peeked_messages(
-        acting.peek_at_messages(actor, broker, queue.vhost, queue.name, count, offset), which, queue.name
-    )
+    peek = acting.peek_at_messages(actor, broker, queue.vhost, queue.name, count, offset)
+    return group_peeked_messages(peek, which, load_queue_reader(broker.pk, queue.vhost, queue.name))
 
 
 def _render_messages_tab(

@@ -78,7 +78,7 @@ def test_pagination_covers_every_message_regardless_of_size(monkeypatch: pytest.
     facts = QueueProperties("4.0.5", "classic", 10)
     peeked = PeekReport(facts, build_peek_plan(facts), messages)
     shown: list[int] = []
-    while page := group_peeked_messages(peeked, PeekFilter(skip=len(shown), keep=4)).messages:
+    while page := group_peeked_messages(peeked, PeekFilter(skip=len(shown), keep=4), ContentReader()).messages:
         shown += [one.position for one in page]
     assert shown == list(range(1, 11))
 

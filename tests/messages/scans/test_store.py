@@ -101,8 +101,8 @@ def test_interrupted_scan_does_not_read_the_queue_twice(
     here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     job, ending = start_scan(here, vhost, "dead", 100, "maya"), threading.Event()
-    load_reader = analysis.load_content_reader
-    monkeypatch.setattr(analysis, "load_content_reader", lambda queue: ending.set() or load_reader(queue))
+    load_reader = analysis.load_queue_reader
+    monkeypatch.setattr(analysis, "load_queue_reader", lambda *place: ending.set() or load_reader(*place))
     lease = worker._acquire_job_lease(job.pk)
     assert lease is not None
     worker.run_job(job.pk, lease, ending)

@@ -12,7 +12,7 @@ from django.db.models import QuerySet
 
 from brokers.core.large_tables import match_ids
 from brokers.messages.content.grouping import VERSION
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_content_reader, load_queue_reader
 from brokers.messages.jobs.archive.consume_loop import Archiver, ArchiveResult
 from brokers.messages.models import ArchivedMessage, FailureGroup, Place
 from brokers.messages.reading import queue_lock
@@ -76,7 +76,7 @@ def _filter_by_group(messages: QuerySet[ArchivedMessage], key: str) -> QuerySet[
     if place is None:
         return messages
     broker_id, vhost, queue = place
-    reader = load_content_reader(queue)
+    reader = load_queue_reader(broker_id, vhost, queue)
     # Stay fast in a large archive: a message that is listed under another current key remains there.
     current = FailureGroup.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, grouping_version=VERSION)
     others = messages.exclude(group_key=key)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from brokers.core import clock
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.identity import hash_message
 from brokers.messages.ledger.ledger import MessageOutcome
@@ -79,7 +79,7 @@ class Archiver:
         is_quorum = info.facts.queue_type == "quorum"
         self._classify = classify or load_redelivery_tracker(broker, vhost, queue, is_quorum=is_quorum).classify
         self._ttl_ms = ttl_ms
-        self._content_reader = load_content_reader(queue)
+        self._content_reader = load_queue_reader(broker.pk, vhost, queue)
         self._free_bytes = space.require_archive_space()
         self._ready: deque[_Pending] = deque()
         self._redelivered: list[Delivery] = []

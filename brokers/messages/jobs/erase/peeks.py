@@ -7,7 +7,7 @@ import numpy as np
 from django.db import transaction
 
 from brokers.jobs.models import LIVE
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.index import store
 from brokers.messages.index.draft import renumber
 from brokers.messages.index.fields import load_columns
@@ -93,7 +93,10 @@ def _erase_from_index(scan: Scan, index: ScanIndex, is_erased: Mask) -> None:
     for column in columns:
         codes = set(np.frombuffer(column.codes, np.uint8)[index.remaining_mask].tolist())
         column.values[:] = [value if code in codes else "" for code, value in enumerate(column.values, 1)]
-    summaries = {row.number: row.sealed for row in build_scan_groups(scan, index, load_content_reader(scan.queue))}
+    summaries = {
+        row.number: row.sealed
+        for row in build_scan_groups(scan, index, load_queue_reader(scan.broker_id, scan.vhost, scan.queue))
+    }
     with transaction.atomic():
         if not Scan.objects.filter(pk=scan.pk, revision=scan.revision).update(revision=scan.revision):
             raise store.ScanUnavailableError

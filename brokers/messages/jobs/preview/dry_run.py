@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import msgspec
 
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message
@@ -232,7 +232,7 @@ class _Forecast:
         self._spec = spec
         self._paths = paths = sources.target_paths
         self._topology = paths.topology
-        self._reader = load_content_reader(spec.queue)
+        self._reader = load_queue_reader(source.pk, spec.vhost, spec.queue)
         self._preparer = preparer
         self._routes = Routes(paths.topology)
         self._risks = RiskCheck(spec, source, target, paths.topology)

@@ -2,7 +2,7 @@
 
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.job_grouping import load_job_reader
 from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.ledger import attachment, doubt_log, ledger
@@ -212,7 +212,7 @@ class ReplayAttempt:
         - the deduplication keys for the messages still to be resent
         - the number of redeliveries logged so far
         """
-        reader = load_content_reader(self.spec.queue)
+        reader = load_job_reader(self.running.job, self.spec.vhost, self.spec.queue)
         selection = attachment.resolve_selection(self.spec, self._attachment)
         message_filter = ReplayFilter(selection, reader)
         keys = PreviousReplayKeys(self.spec.keys)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.errors import ArchiveFullError, ReplayError
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.sending.batch import Batch, SourceMessage
@@ -23,7 +23,7 @@ class ArchiveTarget:
         self.full_reason = ""
         self._source = (broker, vhost, queue)
         self._by_whom = by_whom
-        self._reader = load_content_reader(queue)
+        self._reader = load_queue_reader(broker.pk, vhost, queue)
         # The rows of unfinished batches, keyed by their message's `id()`.
         self._row_ids: dict[int, int] = {}
         self._allowed_bytes = 0

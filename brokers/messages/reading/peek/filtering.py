@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.messages.content.grouping import Group
-from brokers.messages.content.reading import Content, ContentReader, load_content_reader
+from brokers.messages.content.reading import Content, ContentReader, load_queue_reader
 from brokers.messages.content.replay_headers import read_replay_id
 from brokers.messages.ledger import dead_lettered_again
 from brokers.messages.reading.peek.peeking import peek_queue
@@ -117,7 +117,7 @@ def peek_and_group_messages(
 
     Raises PeekRefusedError, QueueBusyError or BrokerError.
     """
-    scanner = _Scanner(which or PeekFilter(), load_content_reader(queue))
+    scanner = _Scanner(which or PeekFilter(), load_queue_reader(broker.pk, vhost, queue))
     sent_by: Counter[str] = Counter()
 
     def add_message(message: PeekedMessage) -> None:
@@ -132,9 +132,9 @@ def peek_and_group_messages(
     return scanner.build_result(peek)
 
 
-def group_peeked_messages(peek: PeekReport, which: PeekFilter, queue: str = "") -> Scan:
+def group_peeked_messages(peek: PeekReport, which: PeekFilter, reader: ContentReader) -> Scan:
     """Filter and group the messages of a finished peek."""
-    scanner = _Scanner(which, load_content_reader(queue))
+    scanner = _Scanner(which, reader)
     for message in peek.messages:
         scanner.add(message)
     return scanner.build_result(peek)
