@@ -23,7 +23,6 @@ from statistics import median
 from typing import Any
 from urllib.parse import quote
 
-import msgspec
 from django.core.management import call_command
 from django.db.models import Max
 
@@ -131,22 +130,27 @@ def _replay_in_child(broker: dict[str, Any], setup: dict[str, Any], folder: str,
 def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[float, float]:
     """Return a replay's duration and its CPU time, in seconds."""
     from brokers.jobs import worker
+    from brokers.jobs.models import Job
     from brokers.messages.jobs.replay import run as _  # noqa: F401 - a worker has imported it before its second job
     from brokers.messages.ledger.replay_job import start_replay
-    from brokers.messages.ledger.spec import Spec, Target
+    from brokers.messages.ledger.spec import parse_replay_spec
 
     row = _get_or_add_broker(broker)
 
-    # A baseline ignores the fields that it lacks.
-    target = msgspec.convert({"kind": "queue", "queue": "back", "keep_routing_key": setup.keep_routing_key}, Target)
+    target = {"kind": "queue", "queue": "back", "keep_routing_key": setup.keep_routing_key}
     after_confirm_s = 0.0
+
+    def start(vhost: str, **params: object) -> Job:
+        # These are stored parameters, so that a baseline can ignore the names that it lacks.
+        return start_replay(row, parse_replay_spec({"vhost": vhost, "queue": "dead", **params}), "")
 
     def run_replay(vhost: str) -> None:
         nonlocal after_confirm_s
-        params = {"vhost": vhost, "queue": "dead", "inbox": setup.from_archive, "keeps_undo": setup.undo}
-        params["select"] = {"text": "chosen"} if setup.filtered else {}
-        spec = msgspec.structs.replace(msgspec.convert(params, Spec), target=target, first=setup.to_move)
-        job = start_replay(row, spec, "")
+        select = {"text": "chosen"} if setup.filtered else {}
+        source = dict.fromkeys(("from_archive", "inbox"), setup.from_archive)
+        job = start(
+            vhost, kind="replay", target=target, first=setup.to_move, select=select, keeps_undo=setup.undo, **source
+        )
         lease = worker._acquire_job_lease(job.pk)  # noqa: SLF001 - a worker of its own would be another process to measure
         assert lease is not None
         _run_profiled(lambda: worker.run_job(job.pk, lease, threading.Event()), on=profile)
@@ -159,7 +163,7 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
         after_confirm_s = time.time() - job.ledger.aggregate(last=Max("settled_ms"))["last"] / 1000
 
     def archive(vhost: str) -> None:
-        worker.run_job_now(start_replay(row, Spec(vhost=vhost, queue="dead", target=Target("inbox")), "").pk)
+        worker.run_job_now(start(vhost, kind="archive", target={"kind": "inbox"}).pk)
 
     seconds, cpu_s = _time_on_filled_queue(broker, setup, run_replay, archive if setup.from_archive else None)
     return (seconds if setup.latency else seconds - after_confirm_s), cpu_s

@@ -9,7 +9,7 @@ from brokers.jobs.signals import job_ended
 from brokers.messages.follow.collecting import COLLECT
 from brokers.messages.index.changes import mark_archive_changed
 from brokers.messages.index.store import SCAN
-from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
+from brokers.messages.ledger.spec import REPLAY, ArchiveSpec, parse_replay_spec
 from brokers.messages.models import Scan
 from brokers.messages.store.signals import archive_changed, messages_stored
 
@@ -75,12 +75,8 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
             job.pk, job.progress, doubt_log.Cause.WARREN_STOPPED, in_flight
         )
         Job.objects.filter(pk=job.pk).update(counts=job.counts, progress=job.progress)
-    target = parse_replay_spec(job.params).target
-    if (
-        target.is_archive
-        and not target.is_put_back
-        and (archived := ledger.count_messages_archived_by_job(job.pk, job.progress))
-    ):
+    is_archive_job = isinstance(parse_replay_spec(job.params), ArchiveSpec)
+    if is_archive_job and (archived := ledger.count_messages_archived_by_job(job.pk, job.progress)):
         job.counts = {**job.counts, "to_inbox": archived}
         Job.objects.filter(pk=job.pk).update(counts=job.counts)
     doubt_decisions.copy_outcomes_to_original_replay(job)

@@ -6,7 +6,7 @@ from brokers.core.clock import now_ms
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.peek.job import discard_scans
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import DeleteSpec
 from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.store.contents import erase_messages
 from brokers.messages.tasks import tidy_scans
@@ -96,7 +96,7 @@ def test_undoing_a_deletion_does_not_reopen_its_group(scene):
     start_collecting(scene)
     collect(scene, NEW)
     scene.post("resolve", resolved="1")
-    deletion = replay(scene.broker, scene.vhost, from_archive=True, target=Target("nowhere"), keeps_undo=True)
+    deletion = replay(scene.broker, scene.vhost, from_archive=True, kind=DeleteSpec, keeps_undo=True)
     index_archives()
     run_job_inline(start_undo_put_back(get_command_line_actor(), deletion))
     index_archives()

@@ -19,7 +19,7 @@ from brokers.messages.follow.collecting import checks
 from brokers.messages.index.upkeep import ScanOutdatedError
 from brokers.messages.jobs.peek.job import discard_scans, refresh_scan
 from brokers.messages.jobs.replay.follow_up import check_replay
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, Target
 from brokers.messages.models import FailureGroup, Scan, ScanBaseline
 from brokers.notifications.channels.alertmanager.transport import build_alerts
 from brokers.notifications.compose import create_due_notifications
@@ -43,6 +43,8 @@ from tests.support.waiting import wait_until
 from tests.support.warren.detectors import detect_problems, run_detector
 from tests.support.warren.pages import Page, read_html, signed_in
 
+SEND_BACK = {"target": Target("own_queue")}
+DELETE = {"kind": DeleteSpec}
 pytestmark = pytest.mark.slow
 OLD, NEW = "TimeoutError: no answer", "CardError: declined by northpay"
 NAMES = ["".join(letters).capitalize() + "Error: broken" for letters in itertools.product("ghklmnp", repeat=3)]
@@ -239,7 +241,7 @@ def test_successful_replay_of_the_last_message_resolves(scene, from_archive):
     scene.scan()
     scene.scan(NEW, NEW)
     if from_archive:
-        replay(scene.broker, scene.vhost, target=Target("inbox"))
+        replay(scene.broker, scene.vhost, kind=ArchiveSpec)
     with Application(scene.shop):
         for state in ("new", "resolved"):
             job = scene.replay(first=1, from_archive=from_archive)
@@ -283,12 +285,12 @@ def test_replay_does_not_resolve_from_a_partial_scan(scene):
     assert scene.group.state == "open"
 
 
-@pytest.mark.parametrize(("targets", "state"), [(("own_queue", "nowhere"), "open"), (("nowhere", "own_queue"), "new")])
-def test_only_the_last_removal_keeps_an_empty_group_new(scene, targets, state):
+@pytest.mark.parametrize(("jobs", "state"), [((SEND_BACK, DELETE), "open"), ((DELETE, SEND_BACK), "new")])
+def test_only_the_last_removal_keeps_an_empty_group_new(scene, jobs, state):
     scene.scan()
     scene.scan(NEW, NEW)
-    for target in targets:
-        replay(scene.broker, scene.vhost, target=Target(target), first=1)
+    for settings in jobs:
+        replay(scene.broker, scene.vhost, first=1, **settings)
     scene.scan()
     assert scene.group.state == state
 
@@ -296,7 +298,7 @@ def test_only_the_last_removal_keeps_an_empty_group_new(scene, targets, state):
 def test_group_that_was_archived_unscanned_notifies_when_it_fails_again(scene):
     scene.scan()
     scene.fail(NEW)
-    replay(scene.broker, scene.vhost, target=Target("inbox"))
+    replay(scene.broker, scene.vhost, kind=ArchiveSpec)
     run_scan_jobs()
     index_archives()
     scene.scan()

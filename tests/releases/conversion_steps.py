@@ -25,7 +25,7 @@ from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.jobs.sources.archive_source import IN_DOUBT
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.attachment import Attachment, load_attachment
-from brokers.messages.ledger.spec import Edit, Spec
+from brokers.messages.ledger.spec import Edit, ReplaySpec
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.store.contents import load_contents, read_content
 from brokers.messages.store.notes import Doubt
@@ -184,7 +184,7 @@ def check_messages(broker) -> None:
     assert (rows[2].place, rows[2].note) == ("here", IN_DOUBT)
 
     job = Job.objects.get(title="old")
-    assert load_attachment(job, Spec(vhost="/", queue="dead", is_edited=True)) == EDIT
+    assert load_attachment(job, ReplaySpec(vhost="/", queue="dead", is_edited=True)) == EDIT
     first, second, third = (line.entry for line in ledger.iter_logged_messages(job.pk))
     assert (first.repeat, second.repeat) == (ledger.Repeat.REDELIVERED, ledger.Repeat.HANDLED_EARLIER)
     assert (first.doubt, second.doubt) == ("", Doubt.SENT)

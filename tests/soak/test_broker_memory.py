@@ -13,7 +13,7 @@ from brokers.core.clock import now_ms
 from brokers.messages.files.export import export_messages
 from brokers.messages.files.spool import Spool
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
-from brokers.messages.ledger.spec import MessageSelection, Spec, Target
+from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, MessageSelection, ReplaySpec, Target
 from brokers.messages.models import MemoryReservation
 from brokers.messages.reading.consuming.memory_budget import ARCHIVE_ADVICE, REORDERED
 from brokers.messages.reading.queues.facts import fetch_queue_record
@@ -51,7 +51,7 @@ def scan(row, vhost, queue):
 
 
 def dry_run(row, vhost, queue):
-    found = dry_run_replay(row, Spec(vhost, queue, **NO_MATCH))
+    found = dry_run_replay(row, ReplaySpec(vhost, queue, **NO_MATCH))
     return found.examined, found.stopped_early
 
 
@@ -73,13 +73,13 @@ def different_reads(row, vhost, queue):
 
 
 def archive(row, vhost, queue):
-    job = replay(row, vhost, queue, target=Target("inbox"), first=ARCHIVED)
+    job = replay(row, vhost, queue, kind=ArchiveSpec, first=ARCHIVED)
     assert (job.state, job.counts["to_inbox"]) == ("done", ARCHIVED), job.detail
     return ARCHIVED, job.detail
 
 
 def delete(row, vhost, queue):
-    job = replay(row, vhost, queue, target=Target("nowhere"), first=DRAINED)
+    job = replay(row, vhost, queue, kind=DeleteSpec, first=DRAINED)
     assert (job.state, job.counts["deleted"]) == ("done", DRAINED), job.detail
     return DRAINED, job.detail
 

@@ -105,7 +105,7 @@ def _insert_replays(past: Past) -> None:
         broker=1,
         source=Sql(f"""'[1, "/", "' || {_QUEUE.text} || '"]'"""),
         title=_QUEUE,
-        params={"vhost": "/", "queue": get_queue_name(1)},
+        params={"kind": "replay", "vhost": "/", "queue": get_queue_name(1)},
         counts={"sent": 1},
         state="done",
         started_ms=TIME,

@@ -23,7 +23,7 @@ Kind = GroupEvent.Kind
 def apply_replay_result(job: Job) -> bool:
     """Resolve a replay's groups, or reopen them after a late failure. Return whether any group changed."""
     spec = parse_replay_spec(job.params)
-    if not spec.target.is_for_consumers:
+    if not spec.is_for_consumers:
         return False
     outcome, changed = get_replay_result(job, spec).outcome, False
     if outcome is Outcome.SUCCEEDED:

@@ -43,7 +43,7 @@ def count_returned_originals(job_id: int) -> Counter[bytes]:
     """Count a job's undo copies whose replayed message is known to have failed again, by digest."""
     job = Job.objects.get(pk=job_id)
     spec = parse_replay_spec(job.params)
-    scans = store.get_usable_scans().filter(broker=spec.target.broker_id or job.broker_id, vhost=spec.target_vhost)
+    scans = store.get_usable_scans().filter(broker=spec.target_broker_id or job.broker_id, vhost=spec.target_vhost)
     scanned = (message.raw for message in iter_scanned_failures(filter(store.can_decrypt, scans), {spec.token}))
     failures = {(read_publish_id(raw.properties), hash_original_body(raw.properties, raw.body)) for raw in scanned}
     # Where a scan has the failed message, its body decides.

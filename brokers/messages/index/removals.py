@@ -23,13 +23,13 @@ from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.store import ScanUnavailableError, encrypt_value
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.replay_job import build_queue_lock_key
-from brokers.messages.ledger.spec import REPLAY
+from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Scan, ScanGroup
 from brokers.messages.store.safety_copies import get_removed_messages
 from brokers.messages.store.storage import compute_rescue_digest
 
 _MAX_FAILURE_POINTS: Final = 240
-_KINDS_BY_TARGET: Final = {"inbox": RemovalKind.ARCHIVED, "nowhere": RemovalKind.DELETED}
+_KINDS_BY_COUNT: Final = {"to_inbox": RemovalKind.ARCHIVED, "deleted": RemovalKind.DELETED}
 
 
 def exclude_removed_messages_from_scan(scan: Scan) -> None:
@@ -100,14 +100,16 @@ def _compute_removals_fingerprint(scan: Scan) -> str:
 def _iter_queue_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal, list[int]]]:
     matcher, is_archived_by_job = DigestMatcher(index, index.remaining_mask), np.zeros(len(index), np.bool_)
     jobs = _get_replays_since_scan(scan).order_by("pk")
-    for job_id, by_whom, target, from_archive in jobs.values_list(
-        "pk", "by_whom", "params__target__kind", "params__inbox"
-    ):
+    for job_id, by_whom, params in jobs.values_list("pk", "by_whom", "params"):
+        spec = parse_replay_spec(params)
         lines = ledger.iter_logged_messages(job_id, ledger.LEFT, Q(written_ms__gte=scan.scanned_ms))
-        if not from_archive and (first := next(lines, None)):
+        if not spec.from_archive and (first := next(lines, None)):
             rows = [row for line in chain([first], lines) if (row := matcher.claim(line.entry.digest)) is not None]
-            is_archived_by_job[rows] = target == "inbox"
-            yield Removal(_KINDS_BY_TARGET.get(target, RemovalKind.REPLAYED), first.written_ms, by_whom, job_id), rows
+            is_archived_by_job[rows] = spec.archives
+            yield (
+                Removal(_KINDS_BY_COUNT.get(spec.count_name, RemovalKind.REPLAYED), first.written_ms, by_whom, job_id),
+                rows,
+            )
     if not index.remaining_mask.any():
         return
     counted = DigestMatcher(index, is_archived_by_job)

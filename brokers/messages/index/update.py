@@ -24,6 +24,7 @@ from brokers.messages.index.group_rows import OTHER
 from brokers.messages.index.group_totals import GROWTH_MS, GroupTotals, update_growth
 from brokers.messages.index.signals import Arrival, failures_collected
 from brokers.messages.index.variant_update import assign_new_variants, learn_variants
+from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.store.group_keys import save_missing_group_keys
 
@@ -130,7 +131,8 @@ class _Step:
             return None
         since_ms = max(collected.confirmed_ms, self._manifest.known_until_ms)
         job_ids = {arrival.job_id for arrivals in analyzer.arrivals.values() for arrival in arrivals if arrival.job_id}
-        undone = set(Job.objects.filter(pk__in=job_ids, params__target__is_put_back=True).values_list("pk", flat=True))
+        jobs = Job.objects.filter(kind=REPLAY, pk__in=job_ids).values_list("pk", "params")
+        undone = {pk for pk, params in jobs if parse_replay_spec(params).is_put_back}
 
         def is_new(arrival: Arrival) -> bool:
             if arrival.archived_ms <= since_ms or arrival.job_id in undone:

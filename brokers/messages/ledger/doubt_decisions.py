@@ -6,14 +6,19 @@ The work runs as a separate job. If that job is canceled, the messages it has no
 from collections import defaultdict
 from collections.abc import Iterable
 
-import msgspec
-
 from brokers.jobs.models import Job, JobState
 from brokers.messages.errors import ReplayError
 from brokers.messages.ledger import attachment, ledger
 from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.replay_job import start_replay
-from brokers.messages.ledger.spec import HOLD_NONE, MessageSelection, Target, UnconfirmedMessages, parse_replay_spec
+from brokers.messages.ledger.spec import (
+    HOLD_NONE,
+    MessageSelection,
+    ResolveSpec,
+    UnconfirmedMessages,
+    change_options,
+    parse_replay_spec,
+)
 from brokers.registry.models import Broker
 
 
@@ -32,7 +37,7 @@ def start_job_for_unconfirmed_messages(
     if job.is_live or job.broker is None:
         raise ReplayError("Messages in doubt can be resolved after the replay has ended.")
     spec = parse_replay_spec(job.params)
-    if again and spec.target.kind == "nowhere":
+    if again and spec.deletes:
         raise ReplayError("This job has no target, so its messages can’t be sent again.")
     places = None if lines is None else set(lines)
     doubts = [
@@ -42,25 +47,38 @@ def start_job_for_unconfirmed_messages(
     ]
     if not doubts:
         raise ReplayError("None of these messages is still in doubt.")
+    select = MessageSelection(digests=tuple(line.entry.digest.hex() for line in doubts))
+    settles = UnconfirmedMessages(job.pk, tuple((line.batch, line.place) for line in doubts))
+    if not again:
+        resolve = ResolveSpec(
+            spec.vhost,
+            spec.queue,
+            select=select,
+            first=len(doubts),
+            rate=spec.rate,
+            settles=settles,
+            from_archive=spec.from_archive,
+            undo_of=spec.undo_of,
+            keeps_undo=spec.keeps_undo,
+        )
+        return start_replay(job.broker, resolve, by_whom)
     keys: defaultdict[str, list[str]] = defaultdict(list)
-    for line in doubts if again else ():
+    for line in doubts:
         keys[line.entry.digest.hex()].append(line.entry.key.decode(errors="replace"))
-    edit = attachment.load_attachment(job, spec).edit if again and spec.is_edited else None
-    spec = msgspec.structs.replace(
+    edit = attachment.load_attachment(job, spec).edit if spec.is_edited else None
+    resend = change_options(
         spec,
-        target=spec.target if again else Target("nowhere"),
-        select=MessageSelection(digests=tuple(line.entry.digest.hex() for line in doubts)),
-        keys={which: tuple(those) for which, those in keys.items()},
+        select=select,
         first=len(doubts),
         canary=0,
+        settles=settles,
+        keys={digest: tuple(earlier) for digest, earlier in keys.items()},
         has_archive_ids=False,
         is_synchronous=False,
-        is_edited=edit is not None,
         hold_after=HOLD_NONE,
-        settles=UnconfirmedMessages(job.pk, tuple((line.batch, line.place) for line in doubts)),
     )
-    target = Broker.objects.filter(pk=spec.target.broker_id).first() if spec.target.broker_id else None
-    return start_replay(job.broker, spec, by_whom, target, attachment.Attachment(edit=edit) if edit else None)
+    target = Broker.objects.filter(pk=spec.target_broker_id or 0).first()
+    return start_replay(job.broker, resend, by_whom, target, attachment.Attachment(edit=edit) if edit else None)
 
 
 def copy_outcomes_to_original_replay(settling_job: Job) -> None:
@@ -81,7 +99,7 @@ def copy_outcomes_to_original_replay(settling_job: Job) -> None:
         if (line.batch, line.place) not in places:
             continue
         outcome = became[line.entry.digest].pop() if became[line.entry.digest] else None
-        if outcome is MessageOutcome.DOUBT and not spec.target.requires_publishing:
+        if outcome is MessageOutcome.DOUBT and spec.target is None:
             # The deletion is in doubt, but the message was certainly not resent.
             decided[line.batch, line.place] = MessageOutcome.ARRIVED
         elif outcome in _DECIDED:

@@ -24,7 +24,7 @@ from brokers.messages.identity import has_message_id
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.ledger import LoggedMessage, MessageOutcome, Repeat
 from brokers.messages.ledger.replay_job import build_queue_lock_key
-from brokers.messages.ledger.spec import REPLAY
+from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.ledger.state import load_state
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.store.safety_copies import get_removed_messages
@@ -146,9 +146,10 @@ def load_redelivery_tracker(
     stops = [at_ms for at_ms in _list_stops(broker, restarted_ms) if read_whole_ms <= at_ms < until_ms]
     periods = [(at_ms - unwritten_ms, at_ms) for at_ms in stops]
     for job in jobs:
-        if job.params.get("undo_of") and job.counts.get("put_back"):
+        spec = parse_replay_spec(job.params)
+        if spec.undo_of and job.counts.get("put_back"):
             _forget_messages_put_back(departed, job)
-        if job.params.get("inbox") or (only_own and job.pk != job_id):
+        if spec.from_archive or (only_own and job.pk != job_id):
             continue  # messages sent through the archive are tracked by their archive rows
         own_periods = [(0, clock.now_ms() if restarted_ms is None else restarted_ms)]
         for line in _iter_redeliverable_messages(job, own_periods if job.pk == job_id else periods):
@@ -178,9 +179,10 @@ def load_recent_departures(
     recent = jobs.exclude(ended_ms__lt=drained_ms - (clock.DAY_MS if restarted_ms else 0))
     has_read_queue = False
     for job in recent.order_by("pk"):
-        if job.params.get("target", {}).get("is_put_back"):
+        spec = parse_replay_spec(job.params)
+        if spec.is_put_back:
             _forget_messages_put_back(departed, job)
-        elif not job.params.get("inbox"):
+        elif not spec.from_archive:
             has_read_queue = True
             for line in _iter_redeliverable_messages(job, [(0, restarted_ms)]):
                 departed.add_possible_redelivery(line.entry.digest, _build_already_sent_result(job))

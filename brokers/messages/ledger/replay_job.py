@@ -11,7 +11,7 @@ from django.db.models import Q, QuerySet
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.ledger.attachment import Attachment, save_attachment
-from brokers.messages.ledger.spec import REPLAY, Spec, Target, parse_replay_spec, serialize_replay_spec
+from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec, serialize_replay_spec
 from brokers.messages.ledger.state import load_state
 from brokers.registry.models import Broker
 
@@ -54,7 +54,7 @@ def _build_share_key(spec: Spec, attachment: Attachment | None) -> str | None:
         return None
     if spec.undo_of is not None:
         return f"undo {spec.undo_of}"
-    if spec.target.kind == "nowhere" and spec.select.count is None:
+    if spec.deletes and spec.select.count is None:
         # Only a count was confirmed. Newer messages would take the place of those that another job removes.
         return None
     # A selection from a scan shrinks while its job runs, and its last message leaves last.
@@ -69,7 +69,7 @@ def start_replay(
 ) -> Job:
     """Queue a replay job. Raises BusyError if it conflicts with an unfinished job."""
     spec = msgspec.structs.replace(spec, token=secrets.token_hex(6))
-    title = f"{spec.queue} → {describe_target(spec.target, target_broker)}"
+    title = f"{spec.queue} → {describe_target(spec, target_broker)}"
     # A synchronous job claims archived messages one by one, and must work while a replay is paused.
     source = "" if spec.is_synchronous else build_queue_lock_key(broker.pk, spec.vhost, spec.queue)
     if source:
@@ -93,22 +93,8 @@ def start_replay(
     return job
 
 
-def describe_target(target: Target, broker: Broker | None = None) -> str:
-    """Return a short description of a replay's target."""
-    if target.is_put_back:
-        return "put back"
-    if not target.requires_publishing:
-        return "deleted" if target.kind == "nowhere" else "archive"
-    if target.kind == "origin":
-        words = "origin"
-    elif target.kind == "own_queue":
-        words = "source queue"
-    elif target.kind == "queue":
-        words = target.queue
-    else:
-        words = f"exchange {target.exchange or '(default)'}" + (
-            f", key {target.routing_key_for_display}" if target.key else ""
-        )
-    if target.vhost is not None:
-        words += f" in {target.vhost}"
-    return words if broker is None else f"{words} on {broker.name}"
+def describe_target(spec: Spec, target_broker: Broker | None) -> str:
+    """Say where a job's messages go. The broker is named only if it isn't the job's own."""
+    if spec.target_broker_id is None or target_broker is None:
+        return spec.describe_destination()
+    return f"{spec.describe_destination()} on {target_broker.name}"

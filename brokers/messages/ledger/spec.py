@@ -1,11 +1,11 @@
-"""The parameters of a replay job."""
+"""The kinds of job that share the replay loop, each with its own parameters."""
 
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 import msgspec
 
-# The job kind.
+# The `Job.kind` of all these jobs.
 REPLAY = "replay"
 # A message that has failed again after this many replays is held back.
 HOLD_AFTER = 3
@@ -27,14 +27,12 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
     - `queue` or `exchange`: to the named queue or exchange.
     - `origin`: to its original exchange, with its original routing key.
     - `own_queue`: directly to the queue in which it failed. If that queue is unknown, the message is held back.
-    - `inbox`: to the archive.
-    - `nowhere`: the message is deleted.
 
     `broker_id`, `vhost` and `key` optionally override the broker, vhost and routing key. `masked_key` is a copy of
     `key` for display, with personal data masked.
     """
 
-    kind: Literal["origin", "own_queue", "queue", "exchange", "inbox", "nowhere"] = "origin"
+    kind: Literal["origin", "own_queue", "queue", "exchange"] = "origin"
     queue: str = ""
     exchange: str = ""
     key: str | None = None
@@ -43,8 +41,8 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
     masked_key: str | None = None
     # For `own_queue` and `queue`: deliver the original routing key instead of the queue's name.
     keep_routing_key: bool = False
-    # For `queue` and `inbox`: the messages return to where they were, unchanged.
-    is_put_back: bool = False
+    # Deliver the queue's name if the key can't be kept, instead of holding the message back.
+    is_key_optional: bool = False
 
     @property
     def routing_key_for_display(self) -> str | None:
@@ -52,19 +50,17 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.masked_key or self.key
 
     @property
-    def is_archive(self) -> bool:
-        """Whether the messages are moved to the archive."""
-        return self.kind == "inbox"
+    def is_named(self) -> bool:
+        """Whether the user named the destination. Otherwise, it depends on where each message failed."""
+        return self.kind in {"queue", "exchange"}
 
-    @property
-    def requires_publishing(self) -> bool:
-        """Whether messages are published, as opposed to archived or deleted."""
-        return self.kind not in {"inbox", "nowhere"}
-
-    @property
-    def is_for_consumers(self) -> bool:
-        """Whether the messages are sent to be processed, so that the job has an outcome to watch."""
-        return self.requires_publishing and not self.is_put_back
+    def describe(self) -> str:
+        words = {"origin": "origin", "own_queue": "source queue", "queue": self.queue}.get(self.kind)
+        if words is None:
+            words = f"exchange {self.exchange or '(default)'}"
+        if self.key:
+            words += f", key {self.routing_key_for_display}"
+        return words if self.vhost is None else f"{words} in {self.vhost}"
 
 
 class ScanSelectionReference(msgspec.Struct, frozen=True):
@@ -133,89 +129,243 @@ class UnconfirmedMessages(msgspec.Struct, frozen=True):
     lines: tuple[tuple[int, int], ...]
 
 
-class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The parameters of a replay. The defaults are what a stored job omits. A request's are in `ReplayRequest`.
+class _Options:
+    """The options that only some kinds of job have, with the values that the loop assumes for the other kinds."""
 
-    - `rate` is the speed limit in messages per second.
-    - `canary` is the number of messages to send as a test before asking the user whether to continue.
-    - `stop_after` is the number of undeliverable messages at which the replay stops.
-    - `token` is a random ID for the replay. It is also the prefix of the messages' deduplication keys.
-    - `from_archive` is true to replay from the archive instead of the queue.
-    - `keys` maps the hex digests of resent messages to the deduplication keys they had before.
-    - `settles` is set if this job resends or deletes an earlier replay's unconfirmed messages, and identifies them.
-    """
+    __slots__ = ()
 
-    vhost: str
-    queue: str
-    token: str = ""
-    target: Target = Target()
-    select: MessageSelection = MessageSelection()
-    first: int | None = None
-    rate: float | None = None
-    canary: int = 0
-    stop_after: int | None = None
-    hold_after: int = HOLD_AFTER
-    from_archive: bool = msgspec.field(default=False, name="inbox")
-    keys: Mapping[str, tuple[str, ...]] = {}
-    settles: UnconfirmedMessages | None = None
-    # The job's attachment has an edit, which is published in place of the one selected message.
-    is_edited: bool = False
-    pause_on_failures: bool = False
-    # Whether the dry run and the outcome's peeks may raise a delivery limit. The job itself always may.
-    allow_policy: bool = False
-    # The most replayed messages that may be waiting for a target's consumers. If set, the replay also sends only what
-    # the target can hold.
-    max_backlog: int | None = None
-    # A user removed `max_backlog` from the started job. Overflowing a queue requires a confirmed dry run.
-    keeps_length_limits: bool = False
-    # Keyed by target queue. These override the saved answers.
-    retry_answers: Mapping[str, RetryAnswer] = {}
-    # Keyed by path. See `header_edits`.
-    header_edits: Mapping[str, HeaderAction] = {}
-    # The job keeps an undo copy of each message that it removes, and pauses if it can't.
-    keeps_undo: bool = False
-    # Without `keeps_undo`, a put back still keeps the copies that await an answer. See `store.undo_copies`.
-    keeps_unanswered: bool = True
-    # Read this job's undo copies. `from_archive` is then set too, because the queue is not read.
+    # Read the archive, or with `undo_of`, that job's undo copies, instead of the queue.
+    from_archive: bool = False
     undo_of: int | None = None
     # Leave the undo copies whose message has failed again.
     skips_returned: bool = False
     # The job's attachment selects archived messages by ID.
     has_archive_ids: bool = False
+    # The job's attachment has an edit, which is published in place of the one selected message.
+    is_edited: bool = False
+    # The earlier job's messages in doubt that this job resolves.
+    settles: UnconfirmedMessages | None = None
+    # The deduplication keys that those messages had before, by hex digest.
+    keys: Mapping[str, tuple[str, ...]] = {}
+    # Keep an undo copy of each removed message, and pause if that is impossible.
+    keeps_undo: bool = False
+    # Without `keeps_undo`, still keep the copies that await an answer. See `store.undo_copies`.
+    keeps_unanswered: bool = False
     # A request is waiting for the result, so the job fails instead of waiting for the broker.
     is_synchronous: bool = False
+    # Whether the dry run and the outcome's peeks may raise a delivery limit. The job itself always may.
+    allow_policy: bool = True
+    # The number of undeliverable messages at which the job stops.
+    stop_after: int | None = None
+    pause_on_failures: bool = False
+    # The most sent messages that may be waiting for a target's consumers. If set, the job also sends only what the
+    # target can hold.
+    max_backlog: int | None = None
+    # A user removed `max_backlog` from the started job. Overflowing a queue requires a confirmed dry run.
+    keeps_length_limits: bool = False
+    # Keyed by target queue. These override the saved answers.
+    retry_answers: Mapping[str, RetryAnswer] = {}
+
+
+class Spec(_Options, msgspec.Struct, frozen=True, omit_defaults=True, tag_field="kind"):
+    """The parameters that every kind of job has. The defaults are what a stored job omits."""
+
+    vhost: str
+    queue: str
+    # A random ID for the job. It is also the prefix of the messages' deduplication keys.
+    token: str = ""
+    select: MessageSelection = MessageSelection()
+    first: int | None = None
+    # The speed limit in messages per second.
+    rate: float | None = None
+    # The number of messages after which the job waits for a confirmation.
+    canary: int = 0
+
+    # What pages call the job, and a message that it has handled.
+    noun: ClassVar[str]
+    result_label: ClassVar[str]
+    # The key in `Job.counts` for those messages.
+    count_name: ClassVar[str]
+    deletes: ClassVar[bool] = False
+    archives: ClassVar[bool] = False
+    is_put_back: ClassVar[bool] = False
+    # The messages are sent to be processed, so that the job has an outcome to watch.
+    is_for_consumers: ClassVar[bool] = False
+
+    @property
+    def target(self) -> Target | None:
+        """Where the messages are published, or None if the job publishes nothing."""
+        return None
+
+    @property
+    def target_broker_id(self) -> int | None:
+        """None stands for the job's own broker."""
+        return self.target.broker_id if self.target else None
+
+    @property
+    def target_vhost(self) -> str:
+        return self.vhost if self.target is None or self.target.vhost is None else self.target.vhost
 
     @property
     def uses_queue(self) -> bool:
-        """Whether the job locks the queue on the broker, to read it or to put messages back."""
-        return not self.from_archive or (self.target.is_put_back and self.target.requires_publishing)
+        """Whether the job locks the queue on the broker."""
+        return not self.from_archive
 
     @property
     def may_keep_copies(self) -> bool:
         """Whether the job keeps undo copies of at least some messages."""
-        is_put_back_in_queue = self.target.is_put_back and self.target.requires_publishing
-        return self.keeps_undo or (is_put_back_in_queue and self.keeps_unanswered)
+        return self.keeps_undo or self.keeps_unanswered
 
     @property
     def source_name(self) -> str:
         return "archive" if self.from_archive else "queue"
 
     @property
-    def target_vhost(self) -> str:
-        return self.vhost if self.target.vhost is None else self.target.vhost
+    def is_protected(self) -> bool:
+        """Whether the job adapts to its consumers."""
+        return self.pause_on_failures or self.max_backlog is not None
 
     @property
-    def is_protected(self) -> bool:
-        """Whether the replay adapts to its consumers."""
-        return self.pause_on_failures or self.max_backlog is not None
+    def selected_count(self) -> int | None:
+        """The most individually selected messages that the job handles, or None if it has no such selection."""
+        count = self.select.count
+        return min(count, self.first or count) if count else None
+
+    def describe_destination(self) -> str:
+        return self.result_label.lower()
+
+
+class ReplaySpec(Spec, frozen=True, tag="replay"):
+    """Publishes messages so that consumers process them."""
+
+    target: Target = Target()
+    from_archive: bool = False
+    undo_of: int | None = None
+    is_edited: bool = False
+    settles: UnconfirmedMessages | None = None
+    keys: Mapping[str, tuple[str, ...]] = {}
+    keeps_undo: bool = False
+    allow_policy: bool = False
+    stop_after: int | None = None
+    pause_on_failures: bool = False
+    max_backlog: int | None = None
+    keeps_length_limits: bool = False
+    retry_answers: Mapping[str, RetryAnswer] = {}
+    hold_after: int = HOLD_AFTER
+    # Keyed by path. See `header_edits`.
+    header_edits: Mapping[str, HeaderAction] = {}
+
+    noun = "replay"
+    result_label = "Sent"
+    count_name = "sent"
+    is_for_consumers = True
+
+    def describe_destination(self) -> str:
+        return self.target.describe()
+
+
+class DeleteSpec(Spec, frozen=True, tag="delete"):
+    """Deletes messages from a queue or the archive."""
+
+    from_archive: bool = False
+    has_archive_ids: bool = False
+    keeps_undo: bool = False
+    is_synchronous: bool = False
+
+    noun = "deletion"
+    result_label = "Deleted"
+    count_name = "deleted"
+    deletes = True
+
+
+class ArchiveSpec(Spec, frozen=True, tag="archive"):
+    """Moves messages from a queue to the archive."""
+
+    settles: UnconfirmedMessages | None = None
+
+    noun = "archive job"
+    result_label = "Archived"
+    count_name = "to_inbox"
+    archives = True
+
+    def describe_destination(self) -> str:
+        return "archive"
+
+
+class PutBackSpec(Spec, frozen=True, tag="put_back"):
+    """Returns archived messages or undo copies to their queue, unchanged."""
+
+    undo_of: int | None = None
+    skips_returned: bool = False
+    has_archive_ids: bool = False
+    settles: UnconfirmedMessages | None = None
+    keeps_unanswered: bool = True
+    is_synchronous: bool = False
+    max_backlog: int | None = None
+    keeps_length_limits: bool = False
+
+    noun = "put-back job"
+    result_label = "Put back"
+    count_name = "put_back"
+    is_put_back = True
+    from_archive = True
+    allow_policy = False
+
+    @property
+    def target(self) -> Target:
+        return Target("queue", queue=self.queue, keep_routing_key=True, is_key_optional=True)
+
+    @property
+    def uses_queue(self) -> bool:
+        return True
+
+
+class PutBackInArchiveSpec(Spec, frozen=True, kw_only=True, tag="put_back_in_archive"):
+    """Returns undo copies to the archive."""
+
+    undo_of: int
+    skips_returned: bool = False
+
+    noun = "put-back job"
+    result_label = "Put back"
+    count_name = "put_back"
+    is_put_back = True
+    archives = True
+    from_archive = True
+
+
+class ResolveSpec(Spec, frozen=True, kw_only=True, tag="resolve"):
+    """Marks an earlier job's messages in doubt as delivered, by deleting their originals.
+
+    A job that sends them again is of the earlier job's own kind, and has `settles` too.
+    """
+
+    settles: UnconfirmedMessages
+    from_archive: bool = False
+    undo_of: int | None = None
+    keeps_undo: bool = False
+
+    noun = "deletion"
+    result_label = "Deleted"
+    count_name = "deleted"
+    deletes = True
+
+
+_AnySpec = ReplaySpec | DeleteSpec | ArchiveSpec | PutBackSpec | PutBackInArchiveSpec | ResolveSpec
 
 
 def parse_replay_spec(params: Mapping[str, Any]) -> Spec:
-    """Parse a replay job's parameters. Raises msgspec.ValidationError."""
-    return msgspec.convert(params, Spec)
+    """Parse the parameters of a job of any of these kinds. Raises msgspec.ValidationError."""
+    spec: Spec = msgspec.convert(params, _AnySpec)
+    return spec
 
 
 def serialize_replay_spec(spec: Spec) -> dict[str, Any]:
-    """Convert a replay's parameters to a JSON-serializable dict, for storage on the job."""
+    """Convert a job's parameters to a JSON-serializable dict, for storage on the job."""
     params: dict[str, Any] = msgspec.to_builtins(spec)
     return params
+
+
+def change_options[S: Spec](spec: S, **options: object) -> S:
+    """Return a copy with those of the options that its kind has."""
+    return msgspec.structs.replace(spec, **{name: options[name] for name in options.keys() & spec.__struct_fields__})

@@ -7,7 +7,7 @@ from django.db.models import Count, Max, Q, QuerySet, Sum
 from brokers.core.large_tables import match_unindexed
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.ledger.spec import MessageSelection, ScanSelectionReference, Spec, Target
+from brokers.messages.ledger.spec import DeleteSpec, MessageSelection, ScanSelectionReference
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from brokers.messages.sending.undo.availability import DELETE_WITHOUT_UNDO, UndoOffer, check_undo
 from brokers.messages.sending.undo.eviction import UndoSpace
@@ -115,10 +115,9 @@ def delete_archived_messages(
 def _delete_with_undo(
     actor: Actor, broker: Broker, selection: ArchiveSelection, ids: tuple[int, ...], done: AuditedAction
 ) -> Deletion:
-    spec = Spec(
+    spec = DeleteSpec(
         selection.vhost,
         selection.queue,
-        target=Target("nowhere"),
         select=MessageSelection(from_scan=selection.from_scan),
         first=len(ids),
         from_archive=True,

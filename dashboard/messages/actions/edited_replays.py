@@ -6,7 +6,7 @@ from dataclasses import dataclass, fields, replace
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.content.source.claims import Address
 from brokers.messages.errors import ReplayError
-from brokers.messages.ledger.spec import Edit, MessageSelection, Spec
+from brokers.messages.ledger.spec import Edit, MessageSelection, ReplaySpec, Spec
 from brokers.messages.sending.preparing.header_edits import apply_header_edits, iter_header_paths
 from brokers.messages.sending.preparing.route_lookup import set_up_route
 from brokers.messages.sending.publishing.publisher import PublishStatus, publish_messages
@@ -99,7 +99,11 @@ def _restore_for_consumer(message: RawMessage, spec: Spec) -> RawMessage:
         properties, body = restore_message(read_message(message.properties, message.body))
     except UnreplayableError as error:
         raise ActionRefusedError(str(error)) from error
-    return replace(message, properties=apply_header_edits(properties, spec.header_edits), body=body)
+    return replace(
+        message,
+        properties=apply_header_edits(properties, spec.header_edits if isinstance(spec, ReplaySpec) else {}),
+        body=body,
+    )
 
 
 def _route_copy(broker: Broker, message: Delivery, request: ReplayRequest, done: AuditedAction) -> Address:

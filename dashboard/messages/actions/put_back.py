@@ -14,7 +14,13 @@ from brokers.messages.jobs.archive.archiving import get_archived_messages
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.attachment import Attachment
 from brokers.messages.ledger.replay_job import start_replay
-from brokers.messages.ledger.spec import DEFAULT_BACKLOG, Spec, Target, parse_replay_spec
+from brokers.messages.ledger.spec import (
+    DEFAULT_BACKLOG,
+    PutBackInArchiveSpec,
+    PutBackSpec,
+    change_options,
+    parse_replay_spec,
+)
 from brokers.messages.ledger.state import load_state
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.sending.preparing.dry_run_report import DAMAGED
@@ -37,7 +43,7 @@ def start_put_back(
         ids = _select_messages(broker, vhost, queue, messages)
         if not ids:
             raise ActionRefusedError("These messages are no longer in the archive.")
-        spec = _build_archive_spec(vhost, queue, len(ids), DEFAULT_BACKLOG)
+        spec = PutBackSpec(vhost, queue, first=len(ids), has_archive_ids=True, max_backlog=DEFAULT_BACKLOG)
         with transaction.atomic():
             job = start_replay(broker, spec, actor.who, attachment=Attachment(archive_ids=ids))
             done.hand_over_to_background_job(job)
@@ -57,7 +63,7 @@ def put_back_and_wait(
         ids = _select_messages(broker, vhost, queue, messages)
         count = 0
         if ids:
-            spec = _build_archive_spec(vhost, queue, len(ids), max_backlog)
+            spec = PutBackSpec(vhost, queue, first=len(ids), has_archive_ids=True, max_backlog=max_backlog)
             job = run_job_for_request(actor, broker, spec, ids, done)
             count = job.counts["put_back"]
             if count < len(ids):
@@ -82,19 +88,10 @@ def start_undo_put_back(
             count -= skipped
         if not count:
             raise ActionRefusedError("Nothing was put back, because every message has already come back.")
-        target = choose_put_back_target(job)
-        spec = Spec(
-            original.vhost,
-            original.queue,
-            target=target,
-            first=count,
-            from_archive=True,
-            undo_of=job.pk,
-            skips_returned=skips_returned,
-            max_backlog=max_backlog if target.requires_publishing else None,
-        )
+        kind = PutBackInArchiveSpec if returns_to_archive(job) else PutBackSpec
+        spec = kind(original.vhost, original.queue, first=count, undo_of=job.pk, skips_returned=skips_returned)
         with transaction.atomic():
-            started = start_replay(broker, spec, actor.who)
+            started = start_replay(broker, change_options(spec, max_backlog=max_backlog), actor.who)
             done.hand_over_to_background_job(started)
     return started
 
@@ -111,13 +108,12 @@ def require_undo_copies(job: Job) -> tuple[Broker, int]:
     return job.broker, count
 
 
-def choose_put_back_target(job: Job) -> Target:
+def returns_to_archive(job: Job) -> bool:
+    """Return whether putting back a job's undo copies archives them, instead of publishing them to the queue."""
     spec = parse_replay_spec(job.params)
     while spec.undo_of is not None and (earlier := Job.objects.filter(pk=spec.undo_of).first()):
         spec = parse_replay_spec(earlier.params)
-    if spec.from_archive or is_collected(job.broker_id or 0, spec.vhost, spec.queue):
-        return Target("inbox", is_put_back=True)
-    return _build_queue_target(spec.queue)
+    return spec.from_archive or is_collected(job.broker_id or 0, spec.vhost, spec.queue)
 
 
 def _select_messages(
@@ -129,22 +125,6 @@ def _select_messages(
     if messages is not None:
         rows &= messages
     return tuple(rows.values_list("pk", flat=True))
-
-
-def _build_archive_spec(vhost: str, queue: str, count: int, max_backlog: int | None) -> Spec:
-    return Spec(
-        vhost,
-        queue,
-        target=_build_queue_target(queue),
-        first=count,
-        from_archive=True,
-        has_archive_ids=True,
-        max_backlog=max_backlog,
-    )
-
-
-def _build_queue_target(queue: str) -> Target:
-    return Target("queue", queue=queue, keep_routing_key=True, is_put_back=True)
 
 
 def _explain_first_failure(job: Job) -> str:

@@ -69,7 +69,7 @@ def authorize_replay(
 def describe_attempt(broker: Broker, request: ReplayRequest, attempt: Attempt) -> tuple[str, dict[str, object]]:
     """Return the action name and intent for a normalized request's audit entry."""
     target: dict[str, object] = {
-        "to": describe_target(request.target, request.to_broker),
+        "to": describe_target(request.job_spec, request.to_broker),
         "to_broker_id": (request.to_broker or broker).pk,
         "to_vhost": request.target_vhost,
     }

@@ -27,7 +27,7 @@ def save_listener_queue(found: ScanSelection, listener: str, replay: ReplayReque
     """Parking messages, or sending them elsewhere for a test, says nothing about the listener's queue."""
     scan = found.scan
     is_elsewhere = replay.to_broker not in {None, scan.broker} or replay.target_vhost != scan.vhost
-    queue = "" if replay.target.kind == "own_queue" else replay.to_queue
+    queue = "" if not replay.away and replay.target.kind == "own_queue" else replay.to_queue
     if listener and queue is not None and not is_elsewhere and not is_named_like_dead_letter_queue(queue):
         save_choice(scan.broker_id, scan.vhost, scan.queue, build_listener_subject(listener), queue)
 

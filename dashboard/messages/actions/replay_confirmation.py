@@ -130,11 +130,11 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
         DestructiveAction.DELETE_DEAD_LETTERS,
         (broker,),
         {"replay": job.pk, "lines": None if selected is None else sorted(selected)},
-        "Mark as delivered and delete" if spec.target.requires_publishing else "Delete messages in doubt",
+        "Mark as delivered and delete" if spec.target else "Delete messages in doubt",
         (Loss(broker.name, spec.vhost, spec.queue, count, detail=f"In doubt after replay {job.pk}."),),
         typed=spec.queue,
         notes=("Warren has no evidence that these messages arrived. Any that did not reach the target will be lost.",)
-        if spec.target.kind != "nowhere"
+        if not spec.deletes
         else (),
         undo=(UndoOffer.AVAILABLE if spec.keeps_undo else UndoOffer.SKIPPED).value,
         warning="" if spec.from_archive else fetch_redelivery_warning(broker, spec.vhost, spec.queue, count),

@@ -11,7 +11,7 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.errors import ReplayError
 from brokers.messages.ledger.doubt_decisions import start_job_for_unconfirmed_messages
-from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.ledger.spec import change_options, parse_replay_spec, serialize_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act, record_refusal
 from dashboard.accounts.guards import RefusedError
@@ -80,7 +80,7 @@ def resolve_unconfirmed_messages(
     Raises RefusedError and ActionRefusedError, or BusyError if the queue is being replayed.
     """
     action = "letters.send_again" if again else "letters.count_as_arrived"
-    if again and parse_replay_spec(job.params).target.is_archive:
+    if again and parse_replay_spec(job.params).archives:
         action = "letters.archive"
     intent = {"letters": "all in doubt" if lines is None else len(lines)}
     with _audit_job_action(actor, action, job, intent) as done:
@@ -127,7 +127,7 @@ def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, pa
             raise ActionRefusedError(f"The replay is running. Pause it to change its {setting}.")
         if not locked.is_live:
             raise ActionRefusedError("The replay has ended.")
-        locked.params = {**locked.params, **params}
+        locked.params = serialize_replay_spec(change_options(parse_replay_spec(locked.params), **params))
         locked.save(update_fields=["params"])
 
 

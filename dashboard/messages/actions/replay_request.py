@@ -16,8 +16,11 @@ from brokers.messages.ledger.spec import (
     HOLD_AFTER,
     HOLD_NONE,
     REPLAY,
+    ArchiveSpec,
+    DeleteSpec,
     Edit,
     MessageSelection,
+    ReplaySpec,
     RetryAnswer,
     Spec,
     Target,
@@ -133,7 +136,7 @@ class ReplayRequest:
     def describe_message_options(self) -> dict[str, object]:
         """Return the options that change a message, for the audit log."""
         return {
-            "keep_routing_key": self.target.keep_routing_key or None,
+            "keep_routing_key": (not self.away and self.target.keep_routing_key) or None,
             "header_edits": [f"{action} {path}" for path, action in sorted(self.header_edits.items())] or None,
         }
 
@@ -198,8 +201,6 @@ class ReplayRequest:
 
     @property
     def target(self) -> Target:
-        if self.away:
-            return Target(self.away)
         broker_id = self.to_broker.pk if self.to_broker else None
         if self.to_queue is not None:
             return Target(
@@ -229,7 +230,20 @@ class ReplayRequest:
     @property
     def job_spec(self) -> Spec:
         """The specification of the replay job."""
-        return Spec(
+        keeps_undo = self.undo is not None and self.undo.keeps_copies
+        if self.away == "inbox":
+            return ArchiveSpec(self.vhost, self.queue, select=self.select, first=self.first, rate=self.rate)
+        if self.away:
+            return DeleteSpec(
+                self.vhost,
+                self.queue,
+                select=self.select,
+                first=self.first,
+                rate=self.rate,
+                from_archive=self.from_archive,
+                keeps_undo=keeps_undo,
+            )
+        return ReplaySpec(
             vhost=self.vhost,
             queue=self.queue,
             target=self.target,
@@ -241,11 +255,11 @@ class ReplayRequest:
             hold_after=HOLD_NONE if self.often else HOLD_AFTER,
             from_archive=self.from_archive,
             undo_of=self.undo_of,
-            keeps_undo=self.undo is not None and self.undo.keeps_copies,
+            keeps_undo=keeps_undo,
             is_edited=self.edit is not None,
-            pause_on_failures=self.pause_on_failures and not self.away,
+            pause_on_failures=self.pause_on_failures,
             allow_policy=self.allow_policy,
-            max_backlog=None if self.away else self.max_backlog,
+            max_backlog=self.max_backlog,
             retry_answers=dict(sorted(self.retry_answers.items())),
             header_edits={path: action for path, action in sorted(self.header_edits.items()) if action != "keep"},
         )

@@ -15,6 +15,7 @@ from brokers.jobs.periodic.parts import record_failure
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.follow.collecting.retention import verify_ttl
 from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.models import EXPIRY, ArchivedMessage, Place
 from brokers.messages.store.contents import erase_messages
 from brokers.messages.store.damage import get_damaged_segments
@@ -94,7 +95,8 @@ def _expire_messages(messages: QuerySet[ArchivedMessage], period: str, *, is_ttl
     for broker_id, vhost, queue in set(messages.values_list("broker", "vhost", "queue").iterator()):
         # A replay or Put back may be about to send these messages.
         source = build_queue_lock_key(broker_id, vhost, queue)
-        if Job.objects.filter(state__in=ACTIVE, source=source, params__inbox=True).exists():
+        jobs = Job.objects.filter(kind=REPLAY, state__in=ACTIVE, source=source)
+        if any(parse_replay_spec(job.params).from_archive for job in jobs):
             continue
         broker = Broker.objects.get(pk=broker_id)
         try:

@@ -10,7 +10,7 @@ from brokers.jobs.worker import run_job_now
 from brokers.messages.ledger.attachment import Attachment
 from brokers.messages.ledger.dead_lettered_again import describe_replay_result
 from brokers.messages.ledger.replay_job import start_replay
-from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.spec import DeleteSpec, PutBackSpec
 from brokers.messages.ledger.state import load_state
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
@@ -18,7 +18,7 @@ from dashboard.messages.queries.replays.visible_replays import load_replays
 
 
 def run_job_for_request(
-    actor: Actor, broker: Broker, spec: Spec, archive_ids: tuple[int, ...], done: AuditedAction
+    actor: Actor, broker: Broker, spec: DeleteSpec | PutBackSpec, archive_ids: tuple[int, ...], done: AuditedAction
 ) -> Job:
     """Return the finished job. This needs no worker. Raises ActionRefusedError if the job stops early."""
     spec = msgspec.structs.replace(spec, is_synchronous=True)

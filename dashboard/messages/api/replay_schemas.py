@@ -202,8 +202,7 @@ class LedgerQuery(PageQuery, RevealQuery):
 
 
 def serialize_replay(replay: Replay) -> ReplayItem:
-    job, spec, target = replay.job, replay.spec, replay.spec.target
-    hidden, result = replay.hides_target, replay.result
+    job, spec, result = replay.job, replay.spec, replay.result
     return ReplayItem(
         id=job.pk,
         state=job.state,
@@ -217,15 +216,8 @@ def serialize_replay(replay: Replay) -> ReplayItem:
         inbox=spec.from_archive,
         undo_of=spec.undo_of,
         keeps_undo=spec.keeps_undo,
-        is_put_back=target.is_put_back,
-        to=Goal(
-            kind=target.kind,
-            broker_id=None if hidden or replay.target is None else replay.target.pk,
-            vhost=None if hidden else spec.vhost if target.vhost is None else target.vhost,
-            queue=None if hidden or target.kind != "queue" else target.queue,
-            exchange=None if hidden or target.kind != "exchange" else target.exchange,
-            key=None if hidden else target.routing_key_for_display,
-        ),
+        is_put_back=spec.is_put_back,
+        to=_serialize_target(replay),
         first=spec.first,
         rate=spec.rate,
         canary=spec.canary,
@@ -245,6 +237,18 @@ def serialize_replay(replay: Replay) -> ReplayItem:
         started_at=format_timestamp(job.started_ms),
         ended_at=format_timestamp(job.ended_ms),
     )
+
+
+def _serialize_target(replay: Replay) -> Goal:
+    target = replay.spec.target
+    no_target = "inbox" if replay.spec.archives else "nowhere"
+    fields = dict.fromkeys(Goal.model_fields) | {"kind": target.kind if target else no_target}
+    if not replay.hides_target:
+        fields |= {"broker_id": replay.target.pk if replay.target else None, "vhost": replay.spec.target_vhost}
+    if target and not replay.hides_target:
+        exchange = target.exchange if target.kind == "exchange" else None
+        fields |= {"queue": target.queue or None, "exchange": exchange, "key": target.routing_key_for_display}
+    return Goal.model_validate(fields)
 
 
 def serialize_ledger_entry(entry: LedgerMessage) -> LedgerLetter:

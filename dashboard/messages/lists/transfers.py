@@ -42,7 +42,9 @@ def load_transfers(brokers: dict[int, VisibleBrokerState]) -> dict[tuple[int, st
     now_ms = clock.now_ms()
     transfers = {}
     jobs = Job.objects.filter(
-        match_unindexed("kind", REPLAY), match_unindexed("broker", *brokers), params__target__kind="inbox"
+        match_unindexed("kind", REPLAY),
+        match_unindexed("broker", *brokers),
+        params__kind__in=["archive", "put_back_in_archive"],
     )
     is_recent = Q(state__in=[JobState.QUEUED, JobState.RUNNING]) | Q(ended_ms__gt=now_ms - _INDEXED_MS)
     for job in jobs.filter(is_recent).order_by(Unindexed("pk")):

@@ -14,7 +14,7 @@ from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.models import Job
 from brokers.messages.index.store import get_usable_scans
-from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.ledger.spec import DeleteSpec, parse_replay_spec
 from brokers.messages.models import ArchiveSegment, ReplayEdit
 from brokers.messages.store.damage import get_damaged_segments
 from brokers.messages.store.safety_copies import get_safety_copies
@@ -210,8 +210,6 @@ def _describe_undo_copies(job: Job | None) -> str:
     if job is None:
         return "Kept for undo."
     spec = parse_replay_spec(job.params)
-    if spec.target.is_put_back:
+    if spec.is_put_back:
         return "Already put back. Kept for undo."
-    if spec.target.requires_publishing or spec.settles is not None:
-        return "Already sent. Kept for undo."
-    return "Deleted. Kept for undo."
+    return "Deleted. Kept for undo." if isinstance(spec, DeleteSpec) else "Already sent. Kept for undo."

@@ -166,7 +166,7 @@ def _describe_step(step: Step, failure: str, archive_id: int | None, before: str
     if archive_id and before != RemovalKind.ARCHIVED:
         rows = ArchivedMessage.objects.filter(pk=archive_id)
         for at_ms, by_whom, job_id in rows.values_list("archived_ms", "archived_by", "job"):
-            if job_id and replays.filter(pk=job_id, params__target__is_put_back=True, params__target__kind="inbox"):
+            if job_id and replays.filter(pk=job_id, params__kind="put_back_in_archive"):
                 yield StoryEvent(RemovalKind.PUT_BACK, at_ms, by_whom, job_id=job_id)
             else:
                 yield StoryEvent(RemovalKind.ARCHIVED, at_ms, by_whom)

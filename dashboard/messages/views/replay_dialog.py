@@ -227,7 +227,7 @@ class _ReplayDialog:
         ticked = len(replay.select.digests) if is_filtered else None
         amount = summary.estimate_amount(first=replay.first, ticked=ticked)
         button = amount.label_start_button(self.verb, canary=replay.canary)
-        title = build_dialog_title(self.verb, amount, replay.target, summary) if button else ""
+        title = build_dialog_title(self.verb, amount, replay.job_spec.target, summary) if button else ""
         prompt = create_confirmation_prompt(self._request, preview_replay(self._broker, replay, report))
         target = replay.to_broker or self._broker
         checks = check_planned_replay(self._rights, target, replay.target_vhost, report, self.source.found)

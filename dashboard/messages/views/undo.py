@@ -14,7 +14,7 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.messages.actions.erase import describe_erasure, erase_job_copies, preview_erasure
-from dashboard.messages.actions.put_back import choose_put_back_target, require_undo_copies, start_undo_put_back
+from dashboard.messages.actions.put_back import require_undo_copies, returns_to_archive, start_undo_put_back
 from dashboard.messages.queries.replays.undo import describe_duplicate_risk
 from dashboard.messages.queries.replays.visible_replays import Replay, get_visible_replay
 from dashboard.messages.views.erase import confirm_and_erase
@@ -42,7 +42,7 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
         "broker": broker,
         "spec": replay.spec,
         "count": count,
-        "target": choose_put_back_target(replay.job),
+        "returns_to_archive": returns_to_archive(replay.job),
         "warning": describe_duplicate_risk(replay.job),
         "back_url": back_url,
     }

@@ -8,7 +8,7 @@ from django.db import OperationalError, connection
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import ArchiveSpec
 from brokers.messages.models import ArchivedMessage, QueueHold
 from dashboard.accounts.audit import ActionRefusedError
 from tests.support.messages.archive import put_back
@@ -49,7 +49,7 @@ def full_disk(after):
     ("then", "count"), [(jobs.resume_job, 30), (jobs.cancel_job, 10)], ids=["resumed", "cancelled"]
 )
 def test_interrupted_archive_job_still_counts_the_archived_messages(any_broker, vhost, shop, then, count):
-    job = run_job_inline(enqueue_replay(register_test_broker(any_broker), vhost, target=Target("inbox"), canary=10))
+    job = run_job_inline(enqueue_replay(register_test_broker(any_broker), vhost, kind=ArchiveSpec, canary=10))
     # A worker that is killed saves no counts.
     Job.objects.filter(pk=job.pk).update(counts={})
     then(job.pk)

@@ -9,7 +9,7 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
 from brokers.messages.jobs.replay import run
-from brokers.messages.ledger.spec import MessageSelection, Spec, Target
+from brokers.messages.ledger.spec import MessageSelection, ReplaySpec, Target
 from brokers.messages.reading.peek import peeking
 from brokers.messages.reading.queues.facts import fetch_queue_record
 from brokers.messages.reading.queues.unacked import HOW_TO_FREE
@@ -91,7 +91,7 @@ def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
 
     row.refresh_from_db()
     to_classic = Target("queue", queue="classic-target")
-    forecast = dry_run_replay(row, Spec(vhost, "small", target=to_classic))
+    forecast = dry_run_replay(row, ReplaySpec(vhost, "small", target=to_classic))
     assert not forecast.go
     assert [(stay.count, stay.reason) for stay in forecast.stay] == [
         (5, "Queue classic-target is down or still starting.")

@@ -1,7 +1,7 @@
 """How many messages a pass over a queue of 1,000 reads and sends."""
 
 from brokers.messages.jobs.replay.pass_plan import count_covered_messages, plan_pass
-from brokers.messages.ledger.spec import MessageSelection, ScanSelectionReference, Spec
+from brokers.messages.ledger.spec import MessageSelection, ReplaySpec, ScanSelectionReference
 from brokers.messages.ledger.state import ReplayState
 from tests.support.cases import all_cases
 
@@ -24,7 +24,7 @@ GROUP = MessageSelection(from_scan=ScanSelectionReference(1, 1, 40))
     ],
 )
 def test_pass_plan(options, progress, total, to_send, to_send_now, to_read_now):
-    spec = Spec("/", "dead", **options)
+    spec = ReplaySpec("/", "dead", **options)
     state = ReplayState(total=count_covered_messages(spec, 1000), ready_at_start=1000)
     plan = plan_pass(spec, state, **{"logged": 0, "is_confirmed": False, "max_per_pass": 10_000} | progress)
     assert (plan.total, plan.to_send, plan.to_send_now, plan.to_read_now) == (total, to_send, to_send_now, to_read_now)

@@ -9,6 +9,7 @@ from brokers.messages.ledger import redeliveries as found
 from brokers.messages.ledger.ledger import Entry, MessageOutcome
 from brokers.messages.ledger.redeliveries import RedeliveryCheckResult, load_redelivery_tracker
 from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import ReplaySpec, serialize_replay_spec
 from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
@@ -41,6 +42,7 @@ def record_replay(broker, outcomes, heard=0, digest=b"a"):
         created_ms=1,
         broker=broker,
         source=build_queue_lock_key(broker.pk, "/", "dead"),
+        params=serialize_replay_spec(ReplaySpec("/", "dead")),
         progress={"heard": heard},
     )
     ledger.log_message_batch(

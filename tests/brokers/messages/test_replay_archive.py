@@ -4,7 +4,7 @@ import pytest
 
 from brokers.jobs import services as jobs
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.ledger.spec import MessageSelection, Target
+from brokers.messages.ledger.spec import ArchiveSpec, MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
@@ -90,7 +90,7 @@ def _raise_connection_lost():
 def test_selected_messages_can_be_archived(broker, vhost):
     shop, source = Shop(broker, vhost), register_test_broker(broker)
     shop.dead_letter([b"keep %d" % number if number % 2 else b"other" for number in range(6)])
-    job = run_job_inline(enqueue_replay(source, vhost, target=Target("inbox"), select=MessageSelection(text="keep")))
+    job = run_job_inline(enqueue_replay(source, vhost, kind=ArchiveSpec, select=MessageSelection(text="keep")))
     assert (job.state, job.detail, job.counts["left"]) == ("done", "3 archived.", 3)
     assert [read_body(one) for one in archiving.get_archived_messages(source, vhost, "dead")] == [
         b"keep 1",

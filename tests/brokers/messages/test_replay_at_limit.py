@@ -6,7 +6,7 @@ import pytest
 
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
 from brokers.messages.jobs.replay import queue_pass
-from brokers.messages.ledger.spec import MessageSelection, Spec, Target
+from brokers.messages.ledger.spec import MessageSelection, ReplaySpec, Target
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading.peek.filtering import PeekFilter, peek_and_group_messages
 from brokers.messages.sending.loop import mover
@@ -109,7 +109,7 @@ def test_replay_stops_before_reaching_the_delivery_limit(broker, vhost, monkeypa
 
 def test_dry_run_reports_messages_archived_at_their_delivery_limit(broker, vhost, shop):
     source = register_test_broker(broker)
-    spec = Spec(vhost=vhost, queue="dead", target=Target("queue", queue="work"))
+    spec = ReplaySpec(vhost=vhost, queue="dead", target=Target("queue", queue="work"))
     found = dry_run_replay(source, spec, by_whom="somebody")
     archived = ArchivedMessage.objects.filter(archived_by="somebody").count()
     assert sum(one.count for one in found.go) + archived == found.examined

@@ -8,7 +8,7 @@ from brokers.messages.content.settings import ContentSettings, Rules
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.jobs.preview import scan_sample
 from brokers.messages.jobs.preview.dry_run import dry_run_replay, forecast_replay_from_scan
-from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.sending.preparing.changes import ChangeCounter
 from brokers.messages.sending.preparing.header_edits import is_likely_retry_counter, shows_a_retry
 from brokers.rabbitmq.amqp.fields import Field
@@ -39,7 +39,7 @@ def test_previews_match_the_delivered_message(broker, vhost, monkeypatch):
         "target": Target("own_queue"),
         "header_edits": {"laravel.attempts": "reset", "x-retries": "reset", "tenant": "remove"},
     }
-    spec = Spec(vhost, "dead", **options)
+    spec = ReplaySpec(vhost, "dead", **options)
     scan = scan_queue(registered, vhost, "dead")
     selected = scan_sample.ScanSelectionSummary(scan, select_messages(scan, Selection()))
 

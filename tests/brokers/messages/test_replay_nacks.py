@@ -5,7 +5,7 @@ import pytest
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
 from brokers.messages.ledger import doubt_log, ledger
 from brokers.messages.ledger.ledger import MessageOutcome
-from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.sending.loop import mover, target_gate
 from brokers.messages.sending.loop.target_probe import FreeSpace, TargetQueueInspector
 from tests.support.messages.dead_letters import RejectingConsumer, Shop, register_test_broker, replay
@@ -41,7 +41,7 @@ def test_replay_skips_messages_that_a_full_queue_would_reject(broker, vhost, sho
     add_small_queue(shop, {})
     definition = {"max-length": 10, "overflow": "reject-publish"}
     broker.api("PUT", f"policies/{vhost}/full", {"pattern": "^small$", "definition": definition})
-    forecast = dry_run_replay(source, Spec(vhost, "dead"))
+    forecast = dry_run_replay(source, ReplaySpec(vhost, "dead"))
     assert ([way.count for way in forecast.go], [stay.count for stay in forecast.stay]) == ([10], [40])
     assert "small is at its limit (max-length 10)" in forecast.stay[0].reason
     assert [(copy.queue, copy.count) for copy in forecast.duplicates] == [("small", 10)]
@@ -60,7 +60,7 @@ def test_replay_skips_messages_that_a_full_queue_would_reject(broker, vhost, sho
 def test_length_limited_target_receives_only_what_fits(broker, vhost, shop, limit):
     source = register_test_broker(broker)
     add_small_queue(shop, limit | INTO_SOURCE)
-    (stay,) = dry_run_replay(source, Spec(vhost, "dead", target=TO_SMALL)).stay
+    (stay,) = dry_run_replay(source, ReplaySpec(vhost, "dead", target=TO_SMALL)).stay
     assert (stay.count, "dead-letter a copy" in stay.reason) == (40, True)
     assert outcomes(replay(source, vhost, target=TO_SMALL)) == (10, 40, 0, 0)
     assert outcomes(replay(source, vhost, target=TO_SMALL)) == (0, 40, 0, 0)
@@ -97,6 +97,6 @@ def test_replay_does_not_overflow_a_small_queue(broker, vhost, shop):
     source = register_test_broker(broker)
     add_small_queue(shop, REJECTS)
     with RejectingConsumer(broker, vhost, "small", b"none"):
-        assert not dry_run_replay(source, Spec(vhost, "dead")).stay
+        assert not dry_run_replay(source, ReplaySpec(vhost, "dead")).stay
         assert outcomes(replay(source, vhost)) == (50, 0, 0, 0)
     assert shop.bodies("work") == BODIES

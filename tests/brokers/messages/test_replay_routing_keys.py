@@ -4,7 +4,7 @@ import pika
 import pytest
 
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
-from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.sending.routing.destination import CANNOT_KEEP_KEY, WOULD_BE_DROPPED
 from brokers.messages.store.safety_copies import get_safety_copies
 from brokers.registry import services
@@ -66,7 +66,7 @@ def test_key_is_kept_unasked_if_a_repeated_failure_needs_it(broker, vhost, shop)
 def test_other_subscribers_get_no_copy(vhost, shop, register_with_permissions):
     registered = register_with_permissions(r"^warren\.", ".*")
     shop.channel.queue_bind("work", "orders", "#")
-    report = dry_run_replay(registered, Spec(vhost, "dead", target=KEEP))
+    report = dry_run_replay(registered, ReplaySpec(vhost, "dead", target=KEEP))
     assert (report.replay_exchanges, list_replay_exchanges(shop)) == (("warren.replay.billing",), [])
     assert (report.go[0].queues, report.lost_if_rejected) == (("billing",), "")
 
@@ -105,13 +105,13 @@ def test_message_is_held_if_no_way_is_permitted(vhost, shop, register_with_permi
     registered = register_with_permissions(configure, write)
     shop.channel.queue_bind("work", "orders", "#")
     assert (
-        dry_run_replay(registered, Spec(vhost, "dead", target=KEEP))
+        dry_run_replay(registered, ReplaySpec(vhost, "dead", target=KEEP))
         .stay[0]
         .reason.startswith(f"{WOULD_BE_DROPPED} Give")
     )
     shop.channel.queue_bind("dead", "dlx", "billing")
     assert (
-        dry_run_replay(registered, Spec(vhost, "dead", target=KEEP))
+        dry_run_replay(registered, ReplaySpec(vhost, "dead", target=KEEP))
         .stay[0]
         .reason.startswith(f"{CANNOT_KEEP_KEY} Give")
     )
@@ -124,10 +124,10 @@ def test_message_of_a_deleted_queue_is_never_lost(broker, vhost, shop):
     registered = register_test_broker(broker)
     shop.channel.queue_bind("work", "orders", "#")
     shop.channel.queue_delete("billing")
-    assert dry_run_replay(registered, Spec(vhost, "dead", target=KEEP)).gone == ("billing",)
+    assert dry_run_replay(registered, ReplaySpec(vhost, "dead", target=KEEP)).gone == ("billing",)
     assert replay(registered, vhost, target=KEEP).counts["unroutable"] == 1
     assert (shop.count("dead"), list_replay_exchanges(shop)) == (1, [])
 
-    assert dry_run_replay(registered, Spec(vhost, "dead")).safety_copies == 1
+    assert dry_run_replay(registered, ReplaySpec(vhost, "dead")).safety_copies == 1
     assert replay(registered, vhost).counts["safety_copies"] == 1
     assert shop.bodies("work") == [read_body(get_safety_copies().get())] == [b"1"]

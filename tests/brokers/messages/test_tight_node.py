@@ -8,7 +8,7 @@ import pytest
 from brokers.jobs import services as jobs
 from brokers.messages.jobs.replay import arrivals
 from brokers.messages.ledger.doubt_log import TargetSearchResult
-from brokers.messages.ledger.spec import MessageSelection, Target
+from brokers.messages.ledger.spec import ArchiveSpec, MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.reading.consuming import memory_budget
 from brokers.messages.reading.consuming.memory_budget import ARCHIVE_ADVICE
@@ -62,7 +62,7 @@ def test_partial_scan_offers_the_archive_and_asks_first(row, vhost):
     assert "could cause a memory alarm" in page.text
     assert "Move 3,000 messages to the archive?" in page.follow("Move to archive…").text
     assert not ArchivedMessage.objects.exists()
-    job = replay(row, vhost, target=Target("inbox"))
+    job = replay(row, vhost, kind=ArchiveSpec)
     assert (job.state, ArchivedMessage.objects.count()) == ("done", COUNT)
 
 
@@ -131,7 +131,7 @@ def test_alarm_releases_a_waiting_replay_and_the_queue_can_still_be_drained(own_
 
     left, report = COUNT - done[0].counts["sent"], peek_queue(row, vhost, "dead", COUNT)
     assert (report.facts.ready, 0 < report.count < 400, "has a memory alarm" in report.fewer) == (left, True, True)
-    archived = replay(row, vhost, target=Target("inbox"))
+    archived = replay(row, vhost, kind=ArchiveSpec)
     assert (archived.state, archived.counts["to_inbox"] + archived.counts["held"]) == ("done", left)
     assert archived.counts["held"] <= done[0].counts["in_doubt"]
 
@@ -185,6 +185,6 @@ def test_two_channels_per_connection_are_enough_for_a_peek_and_a_drain(any_broke
         vhost, row = broker.make_vhost(), register_test_broker(broker)
         fill_queue(broker, vhost, "dead", "classic", [10] * 500)
         assert peek_queue(row, vhost, "dead", 500).count == 500
-        job = replay(row, vhost, target=Target("inbox"))
+        job = replay(row, vhost, kind=ArchiveSpec)
     assert job.state == "done", job.detail
     assert [int(read_body(message)) for message in ArchivedMessage.objects.order_by("pk")] == list(range(500))

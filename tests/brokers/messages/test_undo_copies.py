@@ -13,7 +13,7 @@ from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.sources.queue_source import QueueSource
 from brokers.messages.ledger import ledger, redeliveries
 from brokers.messages.ledger.doubt_decisions import start_job_for_unconfirmed_messages
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import DeleteSpec, Target
 from brokers.messages.reading.peek import peeking
 from brokers.messages.sending.loop import mover
 from brokers.messages.sending.loop.batch_publisher import BatchPublisher
@@ -75,7 +75,7 @@ def crash_and_resume(job, owner, name):
     return run_job_inline(job)
 
 
-@pytest.mark.parametrize("kind", ["own_queue", "nowhere"])
+@pytest.mark.parametrize("settings", [{"target": Target("own_queue")}, {"kind": DeleteSpec}], ids=["replay", "delete"])
 @pytest.mark.parametrize(
     ("from_archive", "owner", "name"),
     [
@@ -85,14 +85,14 @@ def crash_and_resume(job, owner, name):
         (True, BatchPublisher, "publish"),
     ],
 )
-def test_crash_neither_loses_nor_repeats_a_copy(here, vhost, shop, kind, from_archive, owner, name):
+def test_crash_neither_loses_nor_repeats_a_copy(here, vhost, shop, settings, from_archive, owner, name):
     shop.dead_letter(BODIES, with_id)
     if from_archive:
         archiving.archive_messages(here, vhost, "dead", 30, "")
-    job = enqueue_replay(here, vhost, target=Target(kind), from_archive=from_archive, keeps_undo=True)
+    job = enqueue_replay(here, vhost, from_archive=from_archive, keeps_undo=True, **settings)
     jobs = [crash_and_resume(job, owner, name)]
     if job.counts["in_doubt"]:
-        jobs.append(run_job_inline(start_job_for_unconfirmed_messages(job, None, "", again=kind != "nowhere")))
+        jobs.append(run_job_inline(start_job_for_unconfirmed_messages(job, None, "", again="target" in settings)))
     assert list_copies(*jobs) == BODIES
     assert shop.count("dead") == 0
     assert not archiving.get_archived_messages(here, vhost, "dead").exists()
@@ -100,7 +100,7 @@ def test_crash_neither_loses_nor_repeats_a_copy(here, vhost, shop, kind, from_ar
 
 def test_interrupted_put_back_sends_no_copy_twice(here, vhost, shop):
     shop.dead_letter(BODIES)
-    deletion = replay(here, vhost, target=Target("nowhere"), keeps_undo=True)
+    deletion = replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
     job = crash_and_resume(start_undo_put_back(get_command_line_actor(), deletion), BatchPublisher, "publish")
     in_doubt = list_copies(deletion)
     assert 0 < len(in_doubt) == job.counts["in_doubt"] == put_back(deletion).counts["held"]
@@ -131,7 +131,7 @@ def test_identical_message_that_was_put_back_is_not_a_redelivery(here, vhost, sh
     # Without the nodes' uptimes, Warren assumes that any ack may have been lost.
     monkeypatch.setattr(redeliveries, "fetch_last_restart_ms", lambda _: None)
     shop.channel.basic_publish("", "dead", b"1", with_id(1))
-    put_back(replay(here, vhost, target=Target("nowhere"), keeps_undo=True))
+    put_back(replay(here, vhost, kind=DeleteSpec, keeps_undo=True))
     peeking.peek_queue(here, vhost, "dead", 1)
     replay(here, vhost, target=Target("queue", queue="work"))
     assert shop.bodies("work") == [b"1"]
@@ -139,7 +139,7 @@ def test_identical_message_that_was_put_back_is_not_a_redelivery(here, vhost, sh
 
 def test_copies_stay_if_their_queue_is_gone(here, vhost, shop):
     shop.dead_letter([b"same"] * 3, lambda _: pika.BasicProperties(delivery_mode=2, headers={"z": 1, "a": [b"x"]}))
-    deletion = replay(here, vhost, target=Target("nowhere"), keeps_undo=True)
+    deletion = replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
     shop.channel.queue_delete("dead")
     assert put_back(deletion).counts["unroutable"] == 3
     assert list_copies(deletion) == [b"same"] * 3

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.jobs.models import Job
-from brokers.messages.ledger.spec import MessageSelection, ScanSelectionReference, Spec, Target
+from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, MessageSelection, ReplaySpec, ScanSelectionReference
 from brokers.messages.ledger.watch_state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
 from brokers.messages.sending.watch.check import check_targets
 from brokers.messages.sending.watch.protection import TRIAL, FailureWindow, TargetFlow
@@ -59,14 +59,16 @@ def build_watch(acks=450, verified_ms=301_000, **fields):
 def test_only_complete_evidence_is_a_success(state, counts, watch, outcome, headline):
     progress = serialize_watch(watch) | {"has_copied_redeliveries": "safety_copies" in counts}
     job = Job(state=state, counts=counts, progress=progress)
-    result = get_replay_result(job, Spec("/", "dead", select=GROUP))
+    result = get_replay_result(job, ReplaySpec("/", "dead", select=GROUP))
     assert (result.outcome, result.headline.replace("\xa0", " ")) == (outcome, headline)
 
 
-@all_cases(("kind", "name", "headline"), [("inbox", "to_inbox", "450 archived"), ("nowhere", "deleted", "450 deleted")])
+@all_cases(
+    ("kind", "name", "headline"), [(ArchiveSpec, "to_inbox", "450 archived"), (DeleteSpec, "deleted", "450 deleted")]
+)
 def test_archiving_and_deleting_need_no_consumer(kind, name, headline):
     job = Job(state="done", counts={"sent": 0, name: 450})
-    result = get_replay_result(job, Spec("/", "dead", select=GROUP, target=Target(kind)))
+    result = get_replay_result(job, kind("/", "dead", select=GROUP))
     assert (result.outcome, result.headline) == ("succeeded", headline)
 
 

@@ -16,7 +16,7 @@ def store(broker: Broker, *bodies: str, place: Place = Place.HERE) -> list[int]:
 
 
 def store_undo(broker: Broker, title: str, *bodies: str, **params: object) -> Job:
-    params |= {"vhost": "/", "queue": "dead", "keeps_undo": True}
+    params |= {"kind": "replay", "vhost": "/", "queue": "dead", "keeps_undo": True}
     now_ms = clock.now_ms()
     job = Job.objects.create(
         kind="replay",

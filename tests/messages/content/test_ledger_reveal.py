@@ -8,7 +8,7 @@ from brokers.jobs.services import create_job
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import MASK
 from brokers.messages.ledger.ledger import Entry, MessageOutcome, log_message_batch
-from brokers.messages.ledger.spec import REPLAY, Spec, Target, serialize_replay_spec
+from brokers.messages.ledger.spec import REPLAY, DeleteSpec, ReplaySpec, Target, serialize_replay_spec
 from brokers.messages.models import ArchiveSegment
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Permission, Role
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.django_db, pytest.mark.gate]
 def job() -> Job:
     """A replay to another broker, which ran before the newest masking rule was added."""
     target = Target("exchange", exchange="orders", broker_id=make_broker("other").pk)
-    params = serialize_replay_spec(Spec(vhost="shop", queue="dead", target=target))
+    params = serialize_replay_spec(ReplaySpec(vhost="shop", queue="dead", target=target))
     job = create_job(REPLAY, title="dead", source="dead", broker=make_broker("prod"), params=params, by_whom="sam")
     ids = ("ledger-0", "ledger-1", f"old-{MASK}")
     entries = [Entry(b"1", b"orders", b"key.ann", 9, False, None, message_id=one.encode()) for one in ids]
@@ -105,13 +105,13 @@ def test_id_that_a_rule_matched_during_the_replay_can_be_revealed(here: Broker, 
 
 
 @pytest.mark.django_db(transaction=True)
-@pytest.mark.parametrize("target", [Target("origin"), Target("nowhere"), Target("queue", queue="missing")], ids=str)
+@pytest.mark.parametrize("target", [Target("origin"), None, Target("queue", queue="missing")], ids=str)
 def test_ledger_is_masked_only_when_it_is_shown(
-    here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch, target: Target
+    here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch, target: Target | None
 ) -> None:
     ids = ["reset-hunter2", "order-7"]
     shop.dead_letter([b'{"token": "hunter2"}'] * 2, lambda number: pika.BasicProperties(message_id=ids[number]))
-    if target.queue:
+    if target and target.queue:
         # These messages are rejected, so only the scan has copies.
         shop.channel.queue_declare(
             "missing", durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"}
@@ -119,7 +119,7 @@ def test_ledger_is_masked_only_when_it_is_shown(
         scan_queue(here, vhost)
     with monkeypatch.context() as patch:
         patch.setattr("brokers.messages.content.reading.mask_message", lambda *_: pytest.fail("The replay masked."))
-        job = replay(here, vhost, target=target, keeps_undo=True)
+        job = replay(here, vhost, **({"target": target} if target else {"kind": DeleteSpec}), keeps_undo=True)
     client = signed_in(make_user("root", Role.ADMINISTRATOR))
     items = client.get(f"/api/v1/replays/{job.pk}/letters").json()["items"]
     assert [item["message_id"] for item in items] == [f"reset-{MASK}", "order-7"], job.detail

@@ -8,7 +8,7 @@ import pytest
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import DeleteSpec, Target
 from brokers.messages.models import ArchiveSegment, ReplayEdit
 from brokers.messages.reading.delivery_limit import interrupted_reads
 from brokers.messages.store import storage
@@ -40,7 +40,7 @@ def list_orders(shop: Shop) -> list[int]:
 def store_every_kind(broker: Broker, vhost: str) -> Job:
     """Of the 9 orders, send 0 and 1, delete 2, archive 3 to 6, and leave 7 and 8 in RabbitMQ."""
     sent = replay(broker, vhost, target=Target("own_queue"), first=2, keeps_undo=True)
-    replay(broker, vhost, target=Target("nowhere"), first=1, keeps_undo=True)
+    replay(broker, vhost, kind=DeleteSpec, first=1, keeps_undo=True)
     archiving.archive_messages(broker, vhost, "dead", 4, "ada")
     keep_copies(broker, vhost, sent)
     scan_queue(broker, vhost)

@@ -3,7 +3,7 @@
 import pytest
 
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
-from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.spec import ReplaySpec
 from brokers.messages.reading.queues.unacked import count_unacked_messages
 from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
@@ -35,7 +35,7 @@ def test_messages_held_by_consumers_are_reported(here: Broker, vhost: str, shop:
         lambda: shop.broker.api("GET", f"queues/{vhost}/dead").get("messages_unacknowledged") == 4, 30, "4 are unacked"
     )
     detail = "4 more messages are held by consumers (unacked)."
-    assert dry_run_replay(here, Spec(vhost, "dead")).held_by_consumers == 4
+    assert dry_run_replay(here, ReplaySpec(vhost, "dead")).held_by_consumers == 4
     job = replay(here, vhost)
     assert job.detail == f"5 sent. {detail}"
     client = client_of(make_user("a", Role.ADMINISTRATOR))

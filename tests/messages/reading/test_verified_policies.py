@@ -5,7 +5,7 @@ from django.urls import reverse
 
 from brokers.core import clock
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
-from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.spec import ReplaySpec
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.reading.delivery_limit import safety_net
 from brokers.messages.reading.peek.peeking import peek_queue
@@ -79,7 +79,7 @@ def test_peek_on_an_untested_version_archives_only_after_saying_so(incident, mon
     assert warning in incident.client.get(f"{incident.api_url}/messages").json()["detail"]
     assert warning in incident.post(f"{incident.api_url}/scan").json()["detail"]
     assert warning in incident.client.get(f"{incident.api_url}/scan/plan").text
-    spec = Spec(vhost=incident.vhost, queue="dead", token="t", allow_policy=True)
+    spec = ReplaySpec(vhost=incident.vhost, queue="dead", token="t", allow_policy=True)
     assert dry_run_replay(incident.broker, spec).examined == 0
     download = reverse(
         "pages:download_message", args=[incident.broker.pk], query={"vhost": incident.vhost, "name": "dead"}

@@ -6,7 +6,15 @@ from django.test import Client
 from brokers.jobs.models import Job, JobState
 from brokers.messages.ledger import doubt_decisions, ledger
 from brokers.messages.ledger.ledger import Entry, MessageOutcome
-from brokers.messages.ledger.spec import REPLAY, Spec, Target, UnconfirmedMessages, serialize_replay_spec
+from brokers.messages.ledger.spec import (
+    REPLAY,
+    DeleteSpec,
+    ReplaySpec,
+    ResolveSpec,
+    Spec,
+    UnconfirmedMessages,
+    serialize_replay_spec,
+)
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.support.builders import make_broker, make_user
@@ -15,9 +23,8 @@ from tests.support.warren.pages import read_html
 pytestmark = pytest.mark.django_db(transaction=True)
 
 
-def create_ended_job(broker: Broker, target: Target, settles: UnconfirmedMessages | None = None) -> Job:
+def create_ended_job(broker: Broker, spec: Spec) -> Job:
     """Return a finished job with one message in doubt."""
-    spec = Spec(vhost="/", queue="dlq", target=target, settles=settles)
     job = Job.objects.create(
         kind=REPLAY, broker=broker, state=JobState.DONE, params=serialize_replay_spec(spec), created_ms=1
     )
@@ -29,8 +36,8 @@ def test_deletion_job_does_not_offer_to_resend_messages() -> None:
     client = Client()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     broker = make_broker()
-    for target, offers in ((Target(), True), (Target("nowhere"), False)):
-        page = read_html(client.get(f"/replays/{create_ended_job(broker, target).pk}"))
+    for kind, offers in ((ReplaySpec, True), (DeleteSpec, False)):
+        page = read_html(client.get(f"/replays/{create_ended_job(broker, kind('/', 'dlq')).pk}"))
         assert "1 message in doubt" in page
         assert ("Mark 1 as delivered…" in page) == offers
         assert ("Send 1 again" in page) == offers
@@ -42,9 +49,9 @@ def test_deletion_job_does_not_offer_to_resend_messages() -> None:
 
 def test_message_counts_as_delivered_even_if_its_deletion_is_interrupted() -> None:
     broker = make_broker()
-    replay = create_ended_job(broker, Target())
+    replay = create_ended_job(broker, ReplaySpec("/", "dlq"))
     doubt_decisions.copy_outcomes_to_original_replay(
-        create_ended_job(broker, Target("nowhere"), UnconfirmedMessages(replay.pk, ((0, 0),)))
+        create_ended_job(broker, ResolveSpec("/", "dlq", settles=UnconfirmedMessages(replay.pk, ((0, 0),))))
     )
     assert ledger.count_outcomes(replay.pk) == {MessageOutcome.ARRIVED: 1}
 
@@ -53,7 +60,7 @@ def test_replay_list_is_filtered_by_broker_and_vhost() -> None:
     client = Client()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     broker, other = make_broker(), make_broker("other")
-    link = f'href="/replays/{create_ended_job(broker, Target()).pk}"'
+    link = f'href="/replays/{create_ended_job(broker, ReplaySpec("/", "dlq")).pk}"'
     for url, is_listed in (
         ("/replays", True),
         (f"/brokers/{broker.pk}/replays?vhost=/", True),

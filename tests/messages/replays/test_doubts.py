@@ -17,7 +17,7 @@ from brokers.messages.jobs.replay import run
 from brokers.messages.ledger import doubt_log, ledger
 from brokers.messages.ledger.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
 from brokers.messages.ledger.ledger import Entry, MessageOutcome
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, PutBackSpec, ReplaySpec, Target
 from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.sending.loop import mover
 from brokers.messages.sending.loop.batch_publisher import BatchPublisher
@@ -131,9 +131,9 @@ def get_advice(job: Job) -> list[tuple[str, bool]]:
 
 
 def test_deleting_is_recommended_only_if_the_job_was_a_deletion() -> None:
-    for cause, search, kind in product(Cause, TargetSearchResult, ("origin", "own_queue", "queue", "inbox", "nowhere")):
-        decision, _ = recommend_whether_to_resend(cause, search, Target(kind))
-        assert (decision == "arrived") == (kind == "nowhere")
+    for cause, search, kind in product(Cause, TargetSearchResult, (ReplaySpec, ArchiveSpec, PutBackSpec, DeleteSpec)):
+        decision, _ = recommend_whether_to_resend(cause, search, kind("/", "dead"))
+        assert (decision == "arrived") == (kind is DeleteSpec)
 
 
 @pytest.mark.django_db
@@ -145,7 +145,7 @@ def test_resending_is_recommended_after_warren_stopped() -> None:
         (TargetSearchResult.NO_QUEUE, True, ("warren_stopped", True)),
         (TargetSearchResult.FAILED, True, ("warren_stopped", True)),
     ):
-        job = create_ended_job(broker, Target())
+        job = create_ended_job(broker, ReplaySpec("/", "dlq"))
         job.progress = {
             "doubts": {"0": msgspec.to_builtins(UnconfirmedBatchRecord(Cause.WARREN_STOPPED, {0: search}, broker_ran))}
         }
@@ -155,7 +155,7 @@ def test_resending_is_recommended_after_warren_stopped() -> None:
 
 @pytest.mark.django_db
 def test_crash_does_not_explain_batches_that_were_already_in_doubt() -> None:
-    job = create_ended_job(make_broker(), Target())
+    job = create_ended_job(make_broker(), ReplaySpec("/", "dlq"))
     ledger.save_batch_outcomes(job.pk, 0, bytes(LedgerBatch.objects.get(job=job).outcomes))
     ledger.log_message_batch(job.pk, 1, [Entry(b"9", b"", b"work", 1, False, None)], bytes([MessageOutcome.INTENT]))
     in_flight = ledger.mark_pending_messages_as_possibly_sent(job.pk)
@@ -166,7 +166,7 @@ def test_crash_does_not_explain_batches_that_were_already_in_doubt() -> None:
 
 @pytest.mark.django_db
 def test_broker_alarm_marks_the_replay_as_blocked() -> None:
-    job = create_ended_job(make_broker(), Target())
+    job = create_ended_job(make_broker(), ReplaySpec("/", "dlq"))
     job.progress = doubt_log.assign_cause_to_unconfirmed_batches(job.pk, {"blocked_pages": [0]}, Cause.WARREN_STOPPED)
     job.save()
     assert get_advice(job) == [("blocked", True)]
@@ -176,7 +176,7 @@ def test_broker_alarm_marks_the_replay_as_blocked() -> None:
 def test_resending_is_recommended_for_indistinguishable_messages() -> None:
     broker = make_broker()
     for sent, expected in ((1, ("redelivered", True)), (2, ("identical", True))):
-        job = create_ended_job(broker, Target())
+        job = create_ended_job(broker, ReplaySpec("/", "dlq"))
         ledger.update_message_outcomes(job.pk, {(0, 0): MessageOutcome.SENT})
         entry = partial(Entry, b"2", b"", b"work", 1, True, None)
         entries = [entry()] * sent + [entry(note=ledger.REDELIVERED_NOTE, repeat=ledger.Repeat.REDELIVERED)]
@@ -187,7 +187,7 @@ def test_resending_is_recommended_for_indistinguishable_messages() -> None:
 def test_interrupted_archiving_can_be_repeated(watched_broker: Broker, vhost: str, shop: Shop) -> None:
     shop.dead_letter([b"ping"], lambda _: pika.BasicProperties())
     admin = client_of(make_user("maya", Role.ADMINISTRATOR))
-    job = enqueue_replay(watched_broker, vhost, target=Target("inbox"))
+    job = enqueue_replay(watched_broker, vhost, kind=ArchiveSpec)
     # The worker dies after it stored the message and before it acknowledged it.
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ledger, "save_batch_outcomes", Mock(side_effect=OperationalError))

@@ -40,7 +40,7 @@ def test_button_shows_the_message_count_from_the_dry_run(tried, asked, button):
         (Target("origin"), [("a",), ()], True, "Replay 5 messages to the original exchange?"),
         (Target("queue", queue="b"), [], False, "Replay up to 5 messages to b?"),
         (Target("exchange", exchange="x"), [], False, "Replay up to 5 messages to exchange x?"),
-        (Target("nowhere"), [], True, "Replay 5 messages?"),
+        (None, [], True, "Replay 5 messages?"),
     ],
 )
 def test_title_names_queues_only_if_all_are_known(target, routes, is_exact, title):

@@ -10,7 +10,7 @@ from brokers.jobs.services import BusyError, create_job
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.ledger import Entry, MessageOutcome
 from brokers.messages.ledger.replay_job import build_queue_lock_key, start_replay
-from brokers.messages.ledger.spec import REPLAY, Spec, Target, serialize_replay_spec
+from brokers.messages.ledger.spec import REPLAY, ReplaySpec, Target, serialize_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role, User
 from tests.shell.api.conftest import make_api_client
@@ -43,7 +43,7 @@ def job(shop: Broker) -> Job:
         title="orders.dlq → vault in hidden-vhost on quagga",
         source=build_queue_lock_key(shop.pk, "pr-shop", "orders.dlq"),
         broker=shop,
-        params=serialize_replay_spec(Spec(vhost="pr-shop", queue="orders.dlq", target=target, canary=1)),
+        params=serialize_replay_spec(ReplaySpec(vhost="pr-shop", queue="orders.dlq", target=target, canary=1)),
         by_whom="admin",
     )
     ledger.log_message_batch(made.pk, 0, [Entry(b"1", b"", b"vault", 9, False, None)], bytes([MessageOutcome.DOUBT]))
@@ -86,7 +86,7 @@ def test_resuming_requires_permission_on_the_target(job: Job, otto: User) -> Non
 def test_hidden_target_name_never_appears_in_responses(job: Job, otto: User, shop: Broker) -> None:
     root, ann = make_user("root", Role.ADMINISTRATOR), make_user("ann", (Role.ADMINISTRATOR, shop))
     with pytest.raises(BusyError) as busy:
-        start_replay(shop, Spec(vhost="pr-shop", queue="orders.dlq"), "otto")
+        start_replay(shop, ReplaySpec(vhost="pr-shop", queue="orders.dlq"), "otto")
     assert has_no_secrets(busy.value.detail)
     place = {"to": "vault in hidden-vhost on quagga", "to_broker_id": job.params["target"]["broker_id"]}
     for intent, detail in (

@@ -4,7 +4,7 @@ import pytest
 from django.urls import reverse
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.ledger.spec import Target, UnconfirmedMessages
+from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, PutBackSpec, ResolveSpec, Target, UnconfirmedMessages
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
@@ -13,12 +13,12 @@ from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 
-TARGETS = {
-    "replay": Target("own_queue"),
-    "archive": Target("inbox"),
-    "put back": Target("queue", queue="dead", is_put_back=True),
-    "move": Target("queue", queue="work", vhost="other"),
-    "delete": Target("nowhere"),
+JOBS = {
+    "replay": {"target": Target("own_queue"), "keeps_undo": True},
+    "archive": {"kind": ArchiveSpec},
+    "put back": {"kind": PutBackSpec},
+    "move": {"target": Target("queue", queue="work", vhost="other"), "keeps_undo": True},
+    "delete": {"kind": DeleteSpec, "keeps_undo": True},
 }
 AT_SOURCE = {"replay", "archive", "put back"}
 # The vhosts and permissions of an operator, and the jobs that they may continue.
@@ -38,7 +38,7 @@ def make_operator(broker, vhosts, permissions):
 
 def make_job(broker, state, **settings):
     Job.objects.exclude(state=JobState.DONE).delete()
-    job = enqueue_replay(broker, "shop", keeps_undo=True, **settings)
+    job = enqueue_replay(broker, "shop", **settings)
     Job.objects.filter(pk=job.pk).update(state=state)
     return job.pk
 
@@ -58,19 +58,19 @@ def test_every_action_on_every_job(vhosts, permissions, allowed):
         "rate on the page": lambda pk: steer(pk, do="resume", rate="5"),
         "button": lambda pk: 200 if b'value="resume"' in browser.get(f"/replays/{pk}").content else 403,
     }
-    for kind, target in TARGETS.items():
+    for kind, settings in JOBS.items():
         for name, action in continuing.items():
-            pk = make_job(broker, JobState.PAUSED, target=target)
+            pk = make_job(broker, JobState.PAUSED, **settings)
             before = Job.objects.values("state", "params").get(pk=pk)
             assert (action(pk) != 403) == (kind in allowed), (kind, name)
             assert kind in allowed or Job.objects.values("state", "params").get(pk=pk) == before
         for verb in ("pause", "cancel"):
-            status = api.status(f"/replays/{make_job(broker, JobState.QUEUED, target=target)}/{verb}", "POST")
+            status = api.status(f"/replays/{make_job(broker, JobState.QUEUED, **settings)}/{verb}", "POST")
             assert status == (200 if "replay" in permissions else 403), (kind, verb)
 
-        ended = make_job(broker, JobState.DONE, target=target)
+        ended = make_job(broker, JobState.DONE, **settings)
         for body in ({"again": True}, {"again": False}, {"again": False, "dry_run": True}):
             assert (api.status(f"/replays/{ended}/settle", "POST", body) != 403) == (kind in allowed), (kind, body)
-        settling = make_job(broker, JobState.PAUSED, target=Target("nowhere"), settles=UnconfirmedMessages(ended, ()))
+        settling = make_job(broker, JobState.PAUSED, kind=ResolveSpec, settles=UnconfirmedMessages(ended, ()))
         assert (continuing["resume"](settling) != 403) == (kind in allowed), kind
     assert AuditEntry.objects.filter(action="letters.resume_replay", outcome="refused").exists()

@@ -11,7 +11,7 @@ from brokers.messages.follow.collecting.schedule import start_collecting
 from brokers.messages.follow.scheduler import start_next_scan
 from brokers.messages.followed.models import AutoScanRule
 from brokers.messages.index.store import get_usable_scans
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import DeleteSpec, Target
 from brokers.messages.models import ArchiveSettings, RepeatFailure
 from brokers.messages.reading.peek import peeking
 from brokers.messages.sending.watch import collecting, failures
@@ -271,7 +271,7 @@ def test_messages_put_back_in_the_archive_are_not_failures(incident, no_peeks):
     incident.shop.channel.basic_publish("", "dead", b"no headers")
     expire_numbers(incident.shop, 4)
     incident.start_collecting()
-    deletion = incident.replay(target=Target("nowhere"), first=1, keeps_undo=True)
+    deletion = incident.replay(kind=DeleteSpec, first=1, keeps_undo=True)
     AutoScanRule.objects.all().delete()
     job = incident.replay()
     assert run_job_inline(start_undo_put_back(get_startup_actor(), deletion)).counts["put_back"] == 1

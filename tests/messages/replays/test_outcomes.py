@@ -8,7 +8,7 @@ import pytest
 from brokers.jobs.models import Job
 from brokers.messages.index.store import find_latest_scan
 from brokers.messages.jobs.peek.job import start_scan
-from brokers.messages.ledger.spec import MessageSelection, Target
+from brokers.messages.ledger.spec import ArchiveSpec, MessageSelection, Target
 from brokers.messages.sending.watch import crash_loss, failures
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
@@ -195,7 +195,7 @@ def test_failures_that_another_job_removed_first_are_not_forgotten(shop, watched
     with Application(shop, lambda number: number >= 5):
         good, bad = (replay(watched_broker, vhost, target=SOURCE, first=5) for _ in range(2))
         shop.wait("dead", 25)
-        replay(watched_broker, vhost, target=Target("inbox"), select=MessageSelection(reason="rejected"))
+        replay(watched_broker, vhost, kind=ArchiveSpec, select=MessageSelection(reason="rejected"))
         wait_for_headline(bad, "5 of 5 failed again")
         wait_for_headline(good, "5 sent, none failed again")
     rights = load_rights(make_user("mara", Role.VIEWER))

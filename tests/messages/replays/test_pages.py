@@ -9,6 +9,9 @@ from django.test import Client
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import (
+    parse_replay_spec,
+)
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.core.time_zone import parse_time_zone
@@ -184,5 +187,5 @@ def test_protection_is_on_by_default_and_can_be_disabled_when_paused(watched_bro
     assert "Disable protection" in words(admin.get(f"/replays/{job.pk}"))
     admin.post(f"/replays/{job.pk}/steer", {"do": "resume", "unprotected": "on"})
     job.refresh_from_db()
-    assert (job.state, job.params["pause_on_failures"], job.params["max_backlog"]) == ("queued", False, None)
+    assert (job.state, parse_replay_spec(job.params).is_protected) == ("queued", False)
     assert AuditEntry.objects.filter(action="letters.disable_replay_protection").exists()

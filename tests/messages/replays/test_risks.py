@@ -7,7 +7,7 @@ from brokers.detection.registry import get_detectors
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
 from brokers.messages.ledger import ledger
-from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.store.safety_copies import get_safety_copies
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.registry.connections import get_amqp_address
@@ -169,7 +169,7 @@ def test_federation_and_the_exchange_limit_are_named(tmp_path, request):
     downstream.dead_letter([b"c"])
 
     def preview(vhost):
-        return dry_run_replay(broker, Spec(vhost, "dead", target=OWN_QUEUE))
+        return dry_run_replay(broker, ReplaySpec(vhost, "dead", target=OWN_QUEUE))
 
     assert "federates Warren’s exchange" in str(preview(downstream.vhost).warnings)
     replay(broker, downstream.vhost, target=OWN_QUEUE)

@@ -11,7 +11,7 @@ from brokers.messages.index.store import get_scan_id
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.sources.archive_source import ArchiveSource
 from brokers.messages.ledger.replay_job import start_replay
-from brokers.messages.ledger.spec import MessageSelection, Spec, Target
+from brokers.messages.ledger.spec import DeleteSpec, MessageSelection, PutBackSpec, ReplaySpec
 from brokers.messages.models import Scan
 from brokers.messages.reading.peek import peeking
 from tests.messages.replays.dialogs import open_replay_dialog
@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 
 def start(broker, vhost, text="", **options):
     return start_replay(
-        broker, Spec(vhost, "dead", from_archive=True, select=MessageSelection(text=text), **options), ""
+        broker, ReplaySpec(vhost, "dead", from_archive=True, select=MessageSelection(text=text), **options), ""
     )
 
 
@@ -45,19 +45,19 @@ def run_in_thread(job):
 def test_only_conflicting_jobs_are_refused():
     broker = make_broker()
     shared = [start(broker, "/", "red"), start(broker, "/", "blue"), start(broker, "/", undo_of=7)]
-    for options in (
-        {"text": "red", "first": 5},
-        {"text": "red", "undo_of": 7},
-        {"target": Target("nowhere"), "first": 5},
-        {"target": Target("queue", queue="dead", is_put_back=True)},
+    for options in ({"first": 5}, {"undo_of": 7}):
+        with pytest.raises(BusyError):
+            start(broker, "/", "red", **options)
+    for spec in (
+        DeleteSpec("/", "dead", first=5, from_archive=True),
+        PutBackSpec("/", "dead"),
+        ReplaySpec("/", "dead"),
     ):
         with pytest.raises(BusyError):
-            start(broker, "/", **options)
-    with pytest.raises(BusyError):
-        start_replay(broker, Spec("/", "dead"), "")
+            start_replay(broker, spec, "")
     for job in shared:
         cancel_job(job.pk)
-    start_replay(broker, Spec("/", "dead"), "")
+    start_replay(broker, ReplaySpec("/", "dead"), "")
     with pytest.raises(BusyError):
         start(broker, "/", "red")
 

@@ -10,7 +10,7 @@ from brokers.jobs.models import Job
 from brokers.messages.index.attempts import count_returned_originals
 from brokers.messages.ledger.attachment import Attachment
 from brokers.messages.ledger.replay_job import start_replay
-from brokers.messages.ledger.spec import Edit, MessageSelection, Spec
+from brokers.messages.ledger.spec import Edit, MessageSelection, ReplaySpec
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Scan
 from brokers.messages.store.undo_copies import iter_undo_copies
 from dashboard.accounts.models import Role
@@ -193,7 +193,9 @@ def test_erasing_keeps_a_twin_with_other_headers(watched_broker, vhost, shop, ad
 def test_erasing_an_edited_message_covers_its_original(watched_broker, vhost, shop, admin, archive):
     shop.dead_letter([b"customer-77"])
     (original,) = read_messages(scan_queue(watched_broker, vhost), [1])
-    spec = Spec(vhost, "dead", select=MessageSelection(digests=(original.digest,)), is_edited=True, keeps_undo=True)
+    spec = ReplaySpec(
+        vhost, "dead", select=MessageSelection(digests=(original.digest,)), is_edited=True, keeps_undo=True
+    )
     edit = Edit(properties=original.raw.properties, body=b"customer-78")
     job = run_job_inline(start_replay(watched_broker, spec, "ada", attachment=Attachment(edit=edit)))
     reject_first(shop, 1)

@@ -7,7 +7,7 @@ import pytest
 from brokers.core import clock
 from brokers.jobs.models import JobState
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import DeleteSpec, Target
 from brokers.messages.ledger.state import load_state
 from brokers.messages.ledger.watch_state import Watch, serialize_watch
 from brokers.messages.sending.undo import writer
@@ -38,7 +38,9 @@ def build_deliveries(count):
 
 def store_finished_job(broker, count, *, acked=0, is_deletion=False, is_unanswered=False, age_ms=0):
     """Return a job that has one segment for each of its copies."""
-    job = enqueue_replay(broker, "hidden", "secret", target=Target("nowhere") if is_deletion else WORK, keeps_undo=True)
+    job = enqueue_replay(
+        broker, "hidden", "secret", **({"kind": DeleteSpec} if is_deletion else {"target": WORK}), keeps_undo=True
+    )
     job.state = JobState.DONE
     job.counts = {"deleted" if is_deletion else "sent": count}
     job.progress = serialize_watch(Watch(sent=count, acked=acked))

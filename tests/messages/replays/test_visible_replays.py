@@ -26,7 +26,7 @@ def test_node_addresses_are_hidden_from_vhost_users(said: str, told: str) -> Non
         kind=REPLAY,
         broker=broker,
         state=JobState.FAILED,
-        params={"vhost": "a", "queue": "dlq"},
+        params={"kind": "replay", "vhost": "a", "queue": "dlq"},
         detail=said,
         created_ms=1,
     )

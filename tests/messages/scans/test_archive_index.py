@@ -22,7 +22,7 @@ from brokers.messages.index.upkeep import ScanOutdatedError
 from brokers.messages.index.variants import count_variants
 from brokers.messages.jobs.erase.peeks import erase_from_scans
 from brokers.messages.jobs.peek.job import refresh_scan
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import DeleteSpec
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
 from brokers.messages.store.contents import erase_messages, read_content
 from brokers.messages.store.storage import get_stored_messages, insert_messages
@@ -184,7 +184,7 @@ def test_erasing_from_a_queue_scan_keeps_the_other_messages(here, vhost, shop):
         shop, [("AError: planted1", {"planted": "planted"})] * 2 + [("planted", 1), ("AError: x1", "kept")]
     )
     digests = select_messages(scan_queue(here, vhost), Selection()).digests
-    replay(here, vhost, target=Target("nowhere"), first=3)
+    replay(here, vhost, kind=DeleteSpec, first=3)
     erase_from_scans(here.pk, vhost, "dead", digests)
     scan = refresh_scan(Scan.objects.get())
     assert b"planted" not in decrypt_everything(scan)

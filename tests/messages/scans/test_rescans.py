@@ -10,7 +10,7 @@ from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.peek.job import start_scan
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import DeleteSpec
 from brokers.messages.models import ArchivedMessage, GroupEvent, Scan
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.dead_letters import replay, run_job_inline
@@ -53,7 +53,7 @@ def test_scan_matches_the_queue_after_any_changes(here, vhost, shop, monkeypatch
         assert [(one.position, int(one.raw.body)) for one in iter_scanned_messages(scan)] == list(enumerate(queue, 1))
         assert select_messages(scan, Selection(query="aerror")).count == sum(number % 3 == 0 for number in queue)
         if chance.random() < 0.5:
-            replay(here, vhost, target=Target("nowhere"), first=1)
+            replay(here, vhost, kind=DeleteSpec, first=1)
             deleted += 1
         else:
             shop.channel.basic_get("dead", auto_ack=True)

@@ -5,7 +5,7 @@ import pytest
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.ledger.spec import MessageSelection, Target
+from brokers.messages.ledger.spec import DeleteSpec, MessageSelection
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.messages.dead_letters.conftest import build_dead_letter_queue
@@ -194,7 +194,7 @@ def test_masked_secret_is_in_no_search_variant_or_export(here, vhost, shop, admi
     secret = "hunter2planted"
     publish_failures(shop, [(f"AuthError: '{secret}' got {400 + n % 2}", {"n": n, "pin": secret}) for n in range(9)])
     scan_queue(here, vhost)
-    replay(here, vhost, target=Target("nowhere"), first=1)
+    replay(here, vhost, kind=DeleteSpec, first=1)
     archiving.archive_messages(here, vhost, "dead", 4, "sam")
     assert search(admin, secret)["total"] == 9
     MaskingRule.objects.create(kind="field", pattern="pin")

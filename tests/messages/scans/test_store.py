@@ -14,7 +14,7 @@ from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.index import analysis, store
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.jobs.peek.job import delete_old_scans, refresh_scan, start_scan
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec
 from brokers.messages.models import FailureGroup, Scan, ScanChunk, ScanGroup
 from brokers.registry.models import Broker
 from tests.messages.pages.conftest import register_queue
@@ -47,7 +47,7 @@ def test_content_is_encrypted_and_survives_key_rotation(
 
 def test_expired_scan_is_deleted_but_its_history_remains(here: Broker, vhost: str, shop: Shop) -> None:
     scan_queue(here, vhost)
-    replay(here, vhost, target=Target("nowhere"), first=1)
+    replay(here, vhost, kind=DeleteSpec, first=1)
     Scan.objects.update(expires_ms=1)
     assert store.find_latest_scan(here.pk, vhost, "dead") is None
     delete_old_scans()
@@ -81,7 +81,7 @@ def test_identical_messages_are_counted_separately(here: Broker, vhost: str, sho
     scan = scan_queue(here, vhost, "work")
     digest = read_messages(scan, [1])[0].digest
     assert select_messages(scan, Selection(digests=(digest, digest))).rows.tolist() == [0, 1]
-    replay(here, vhost, "work", target=Target("inbox"), first=1)
+    replay(here, vhost, "work", kind=ArchiveSpec, first=1)
     assert select_messages(refresh_scan(scan), Selection()).count == 2
 
 

@@ -17,7 +17,7 @@ from brokers.messages.files import spool
 from brokers.messages.index.store import find_latest_scan
 from brokers.messages.index.upkeep import list_archives, update_archive_scan
 from brokers.messages.ledger.attachment import Attachment, save_attachment
-from brokers.messages.ledger.spec import Edit, Target
+from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, Edit
 from brokers.messages.reading.peek.report import PeekedMessage
 from brokers.messages.store import safety_copies, space
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -71,14 +71,14 @@ def test_scanning_archiving_replaying_and_undo_store_no_plain_text(any_broker, v
         scan_queue(source, vhost)
         assert not is_in_database_files(text)
 
-        assert replay(source, vhost, target=Target("inbox"), first=6).counts["to_inbox"] == 6
+        assert replay(source, vhost, kind=ArchiveSpec, first=6).counts["to_inbox"] == 6
         update_archive_scan(*list_archives())
         assert find_latest_scan(source.pk, vhost, "dead", is_archive=True).count == 6
         safety_copies.store_safety_copies(source, vhost, "dead", [(*make_deliveries(bodies[:1]), "")], "")
         assert not is_in_database_files(text)
 
         replay(source, vhost, from_archive=True, first=2, keeps_undo=True)
-        deletion = replay(source, vhost, target=Target("nowhere"), keeps_undo=True)
+        deletion = replay(source, vhost, kind=DeleteSpec, keeps_undo=True)
         assert space.measure_undo_space().messages == 4
         assert not is_in_database_files(text)
 

@@ -12,7 +12,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.errors import ArchiveFullError, MessageGoneError
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.replay_job import start_replay
-from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.spec import ReplaySpec
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
 from brokers.messages.store import safety_copies, segments, space, storage, upkeep
 from brokers.messages.store.contents import erase_messages, load_contents, read_content
@@ -181,7 +181,7 @@ def test_storing_waits_for_the_disk_whatever_the_server_does(shop, configured, u
 
 def test_expiry_waits_for_an_active_replay(shop):
     archive_bodies(shop, [b"a"], ttl_ms=0)
-    start_replay(shop, Spec("/", "dead", from_archive=True), "")
+    start_replay(shop, ReplaySpec("/", "dead", from_archive=True), "")
     delete_expired_messages()
     assert list_segment_bodies() == [b"a"]
     Job.objects.update(state=JobState.PAUSED)

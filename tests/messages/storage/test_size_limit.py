@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import ArchiveSpec
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.reading.peek import peeking
 from brokers.messages.store import space
@@ -31,15 +31,15 @@ def test_a_full_archive_leaves_the_remaining_messages_undelivered(broker, vhost,
     with closing(Shop(broker, vhost, "quorum")) as shop:
         for body in bodies:
             shop.channel.basic_publish("", "dead", body)
-        job = replay(source, vhost, target=Target("inbox"))
+        job = replay(source, vhost, kind=ArchiveSpec)
         stored = len(list_segment_bodies())
         assert 15 <= stored <= 50
         assert (job.state, job.counts["to_inbox"], job.counts.get("missing", 0)) == ("failed", stored, 0)
         assert "size limit" in job.detail
         assert any(0 < count < stored for count in progress)
-        assert "size limit" in replay(source, vhost, target=Target("inbox")).detail
+        assert "size limit" in replay(source, vhost, kind=ArchiveSpec).detail
         shop.wait("dead", 100 - stored)
 
         space.update_settings(archive_limit_bytes=1 << 20)
-        assert replay(source, vhost, target=Target("inbox")).state == "done"
+        assert replay(source, vhost, kind=ArchiveSpec).state == "done"
     assert [read_body(row) for row in ArchivedMessage.objects.filter(redelivered=False).order_by("pk")] == bodies

@@ -9,7 +9,7 @@ from django.utils import timezone
 
 from brokers.jobs.services import create_job
 from brokers.messages.ledger.ledger import Entry, MessageOutcome, log_message_batch
-from brokers.messages.ledger.spec import REPLAY, Spec, serialize_replay_spec
+from brokers.messages.ledger.spec import REPLAY, ReplaySpec, serialize_replay_spec
 from dashboard.accounts.api import streaming
 from dashboard.accounts.models import ApiToken, AuditEntry, Grant, User
 from tests.support.messages.dead_letters import Shop, register_test_broker
@@ -23,7 +23,7 @@ def prepare_series(request):
 
 
 def prepare_ledger(request):
-    params = serialize_replay_spec(Spec(vhost="blue", queue="dead"))
+    params = serialize_replay_spec(ReplaySpec(vhost="blue", queue="dead"))
     job = create_job(REPLAY, title="dead", source="dead", broker=request.getfixturevalue("shop"), params=params)
     log_message_batch(job.pk, 0, [Entry(b"1", b"", b"work", 9, False, None)], bytes([MessageOutcome.SENT]))
     return f"/replays/{job.pk}/letters?format=csv"

@@ -13,7 +13,7 @@ import pika
 from brokers.jobs import services as jobs
 from brokers.jobs import worker
 from brokers.jobs.models import Job
-from brokers.messages.ledger.spec import Spec, serialize_replay_spec
+from brokers.messages.ledger.spec import ReplaySpec, Spec, serialize_replay_spec
 from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput
@@ -104,8 +104,10 @@ class Shop:
         raise AssertionError(f"{queue} is empty.")
 
 
-def enqueue_replay(broker: Broker, vhost: str, queue: str = "dead", **settings: Any) -> Job:
-    spec = Spec(vhost=vhost, queue=queue, token=secrets.token_hex(6), **settings)
+def enqueue_replay(
+    broker: Broker, vhost: str, queue: str = "dead", kind: type[Spec] = ReplaySpec, **settings: Any
+) -> Job:
+    spec = kind(vhost=vhost, queue=queue, token=secrets.token_hex(6), **settings)
     source = json.dumps([broker.pk, vhost, queue])
     return jobs.create_job(
         "replay", title=f"Replay of {queue}", broker=broker, source=source, params=serialize_replay_spec(spec)

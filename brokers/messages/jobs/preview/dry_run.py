@@ -15,11 +15,10 @@ from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.jobs.preview.subscribers import SubscriberCheck
 from brokers.messages.jobs.preview.target_forecast import forecast_pauses, forecast_unsendable_messages
 from brokers.messages.jobs.preview.target_warnings import (
-    add_overflow_warnings,
     describe_dead_end,
+    describe_overflows,
     describe_rejection_risk,
     extrapolate_counts,
-    predict_overflow_from_message_count,
 )
 from brokers.messages.jobs.replay.replay_pass import require_no_resource_alarm
 from brokers.messages.jobs.sources.queue_source import describe_replay_refusal
@@ -32,9 +31,10 @@ from brokers.messages.reading.queues.descriptions import describe_peek
 from brokers.messages.reading.queues.planning import Note, PeekMethod, needs_policy_consent
 from brokers.messages.reading.queues.unacked import count_messages_held_by_consumers
 from brokers.messages.reading.read_decision import decide_read
+from brokers.messages.sending.batch import Preparer
 from brokers.messages.sending.preparing.changes import ChangeCounter
 from brokers.messages.sending.preparing.dry_run_report import OTHER_KEYS, DryRun, Duplicates, HeldBackCount, Risk, Way
-from brokers.messages.sending.preparing.outgoing import MessagePreparer, Outgoing
+from brokers.messages.sending.preparing.outgoing import Outgoing
 from brokers.messages.sending.preparing.preparation import build_message_preparer
 from brokers.messages.sending.preparing.risks import RiskCheck
 from brokers.messages.sending.preparing.routes import Routes
@@ -76,7 +76,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     refusal = describe_replay_refusal(plan, facts, spec.queue)
     if refusal:
         raise ReplayError(refusal)
-    where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
+    where = target or broker, spec.target_vhost
     if plan.method is not PeekMethod.RETURN or plan.may_archive_all:
         why = f"No messages were read. {describe_peek(plan, facts, spec.queue).title}"
         report = forecast_replay_without_reading(spec, broker, where, total, why)
@@ -126,18 +126,18 @@ def forecast_replay_without_reading(
     spec: Spec, source: Broker, where: tuple[Broker, str], total: int, why: str
 ) -> DryRun:
     """Report what is known from the number of messages alone. Raises BrokerError."""
-    lost = ""
-    if spec.target.kind == "queue" and not spec.target.keep_routing_key:
-        lost = describe_rejection_risk(spec.target.queue, fetch_topology(*where))
+    report = DryRun(total, 0, why=why, risks=_list_queue_risks(spec, source))
+    target = spec.target
+    if target is None or target.kind != "queue":
+        return report
+    topology = fetch_topology(*where)
+    count = min(total, spec.first or total)
     if spec.max_backlog is None:
-        full = predict_overflow_from_message_count(spec, total, *where)
-    elif spec.target.kind == "queue":
-        topology = fetch_topology(*where)
-        count = min(total, spec.first or total)
-        full = forecast_pauses(spec, where[0], topology, {spec.target.queue: (Destination(), count)}, 0)
+        full = describe_overflows(*where, topology, Counter({target.queue: count}), 0)
     else:
-        full = ()
-    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full, risks=_list_queue_risks(spec, source))
+        full = forecast_pauses(spec, where[0], topology, {target.queue: (Destination(), count)}, 0)
+    lost = "" if target.keep_routing_key else describe_rejection_risk(target.queue, topology)
+    return replace(report, lost_if_rejected=lost, full=full)
 
 
 def _list_queue_risks(spec: Spec, source: Broker) -> tuple[Risk, ...]:
@@ -172,7 +172,7 @@ def forecast_replay_from_scan(
     doubts = load_possibly_sent_messages(source, spec.vhost, spec.queue)
     skipped = Counter({digest: len(notes) for digest, notes in doubts.items()}) & Counter(scanned.digests)
     held = Counter(why for digest, number in skipped.items() for why in list(doubts[digest])[:number])
-    if not spec.target.requires_publishing:
+    if spec.target is None:
         stay = tuple(HeldBackCount(*pair) for pair in held.items())
         return DryRun(
             count,
@@ -198,7 +198,7 @@ def _open_forecast(
     sources = load_source_finder(source, spec, topology)
     with ExitStack() as stack:
         exchanges = None
-        if spec.target.requires_publishing and _accepts_publishers(target):
+        if spec.target and _accepts_publishers(target):
             connection = stack.enter_context(connect(get_amqp_address(target, vhost), "Warren: dry run"))
             exchanges = TargetExchanges(connection, topology)
         yield _Forecast(
@@ -224,12 +224,13 @@ class _Forecast:
         target: Broker,
         spec: Spec,
         sources: SourceFinder,
-        preparer: MessagePreparer,
+        preparer: Preparer,
         departed: RedeliveryTracker,
     ) -> None:
         # Tracks the messages that may have left the queue before.
         self._departed = departed
         self._spec = spec
+        self._target_kind = spec.target.kind if spec.target else ""
         self._paths = paths = sources.target_paths
         self._topology = paths.topology
         self._reader = load_queue_reader(source.pk, spec.vhost, spec.queue)
@@ -301,9 +302,9 @@ class _Forecast:
             gone=tuple(sorted(self._gone)),
             last_name_rule=self._reader.settings.last_name_rule,
         )
-        if spec.max_backlog is None:
-            return add_overflow_warnings(report, spec, topology, broker, vhost)
         counts = extrapolate_counts(report, spec)
+        if spec.max_backlog is None:
+            return replace(report, full=describe_overflows(broker, vhost, topology, counts, report.size))
         targets = {queue: (self._destinations[queue], count) for queue, count in counts.items()}
         return replace(report, full=forecast_pauses(spec, broker, topology, targets, report.size))
 
@@ -338,7 +339,7 @@ class _Forecast:
         self._ways[way] += count
         source_queue = outgoing.source.queue
         self._died_in.add(source_queue)
-        if self._spec.target.kind == "origin" and source_queue:
+        if self._target_kind == "origin" and source_queue:
             self._duplicates.update({(way, queue): count for queue in queues if queue != source_queue})
         else:
             self._subscribers.add(message, outgoing.source, queues)
@@ -346,7 +347,7 @@ class _Forecast:
         for queue in queues:
             if queue not in self._destinations or outgoing.destination.drops_rejection:
                 self._destinations[queue] = outgoing.destination
-        if self._spec.target.kind in {"queue", "own_queue"} and not self._rejection_risk:
+        if self._target_kind in {"queue", "own_queue"} and not self._rejection_risk:
             self._rejection_risk = describe_dead_end(self._paths, queues[0], outgoing.routing_key, key)
         if outgoing.destination.uses_replay_exchange:
             self._replay_exchanges.add(exchange)
@@ -377,7 +378,7 @@ class _Forecast:
         return self._masked_keys[key]
 
     def _explain_unroutable_message(self, outgoing: Outgoing, exchange: str, key: str) -> str:
-        if self._spec.target.kind == "own_queue":
+        if self._target_kind == "own_queue":
             queue = self._reader.mask_text(outgoing.destination.queue) if exchange else key
             self._gone.add(queue)
             return f"The source queue {queue} no longer exists."

@@ -2,7 +2,6 @@
 
 import math
 from collections import Counter
-from dataclasses import replace
 
 from brokers.messages.content.source.paths import MessagePaths
 from brokers.messages.ledger.spec import Spec
@@ -18,7 +17,7 @@ from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
-from brokers.topology.reading import Topology, fetch_topology
+from brokers.topology.reading import Topology
 
 # The maximum number of queues whose length limit is checked.
 ASKED_AT_MOST = 20
@@ -34,24 +33,6 @@ def extrapolate_counts(report: DryRun, spec: Spec) -> Counter[str]:
     for way in report.go:
         counts.update(dict.fromkeys(way.queues, round(way.count * max(1, scale))))
     return counts
-
-
-def add_overflow_warnings(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
-    """Add a warning to the report for each target queue that would overflow. Raises BrokerError."""
-    return replace(
-        report, full=describe_overflows(broker, vhost, topology, extrapolate_counts(report, spec), report.size)
-    )
-
-
-def predict_overflow_from_message_count(spec: Spec, total: int, broker: Broker, vhost: str) -> tuple[str, ...]:
-    """Return a warning if `total` messages would overflow the target queue.
-
-    A dry run uses this check when it can't read the messages and knows only their number. Raises BrokerError.
-    """
-    if spec.target.kind != "queue":
-        return ()
-    counts = Counter({spec.target.queue: min(total, spec.first or total)})
-    return describe_overflows(broker, vhost, fetch_topology(broker, vhost), counts, 0)
 
 
 def describe_rejection_risk(name: str, topology: Topology) -> str:

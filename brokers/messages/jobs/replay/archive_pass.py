@@ -35,12 +35,12 @@ class ArchiveReplayAttempt(ReplayAttempt):
         total = self._fix_total(skipped.total())
         source = self._open_archive() if spec.undo_of is None else UndoSource(spec, skipped)
         try:
-            if spec.target.is_archive or (spec.has_archive_ids and not spec.target.requires_publishing):
+            if spec.archives or (spec.has_archive_ids and spec.target is None):
                 move_within_database(self.running, self.source, source, total)
                 return True
             require_no_resource_alarm(self.target)
             self._load_routes()
-            if not spec.target.is_put_back:
+            if not spec.is_put_back:
                 return self._send_messages(source, total)
             with lock_queue(self.source, spec.vhost, spec.queue, job_id=self.running.job.pk) as hold:
                 space = QueueSpace(hold, spec, is_paced=self._is_paced)
@@ -85,7 +85,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
             for line in ledger.iter_logged_messages(job_id, ledger.STAYS):
                 tracker.standing[line.entry.digest].append(line)
         # Putting back the archive must be able to empty it.
-        if spec.settles is None and (spec.undo_of is not None or not spec.target.is_put_back):
+        if spec.settles is None and (spec.undo_of is not None or not spec.is_put_back):
             tracker.doubted = load_possibly_sent_messages(self.source, spec.vhost, spec.queue, job_id, spec.undo_of)
         return tracker
 

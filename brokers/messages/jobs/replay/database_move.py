@@ -60,8 +60,7 @@ class _DatabaseMove:
         self._doubts = RedeliveryTracker(doubted=doubts)
 
     def save_counts(self) -> None:
-        name = "put_back" if self._spec.target.is_archive else "deleted"
-        self._running.save_progress(counts={"total": self._total, "sent": 0, name: self.count})
+        self._running.save_progress(counts={"total": self._total, "sent": 0, self._spec.count_name: self.count})
 
     def commit_batch(self, batch: Sequence[SourceMessage]) -> None:
         job_id = self._running.job.pk
@@ -72,7 +71,7 @@ class _DatabaseMove:
             if not claimed:
                 return
             entries = list(compress(entries, is_claimed))
-            if self._spec.target.is_archive:
+            if self._spec.archives:
                 self._archive_messages(claimed, [Doubt(entry.doubt or "") for entry in entries])
             self.undo.write_copies([message.raw for message in claimed])
             self._source.erase(claimed, Place.DISCARDED)

@@ -54,7 +54,7 @@ def _has_removed_messages(job: Job, meter: QueueMeter, queue: str) -> bool:
 def check_replay(job: Job) -> None:
     """Update a replay's outcome from the broker, and schedule the next check."""
     spec, watch, began_ms = parse_replay_spec(job.params), load_watch(job.progress), clock.now_ms()
-    broker = Broker.objects.filter(pk=spec.target.broker_id or job.broker_id or 0).first()
+    broker = Broker.objects.filter(pk=spec.target_broker_id or job.broker_id or 0).first()
     if broker is None:
         watch.error = "The broker was removed from Warren."
         save_watch(job, watch, None)

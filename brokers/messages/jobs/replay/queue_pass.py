@@ -64,7 +64,7 @@ class QueueReplayAttempt(ReplayAttempt):
     def run(self) -> bool:
         """Replay messages from the queue, and return whether the replay is complete."""
         running, spec, job = self.running, self.spec, self.running.job
-        if spec.target.requires_publishing:
+        if spec.target:
             require_no_resource_alarm(self.target)
         self._load_routes()
         highest_count = ledger.get_highest_delivery_count(job.pk)
@@ -84,7 +84,7 @@ class QueueReplayAttempt(ReplayAttempt):
                     by_whom=job.by_whom,
                     # Every earlier pass may have requeued the messages once, even if its worker was killed.
                     highest_count=None if highest_count is None else highest_count + passes,
-                    archives=spec.target.is_archive,
+                    archives=spec.archives,
                 ) as source,
                 connect(
                     get_amqp_address(self.source, spec.vhost, source.info.node), f"{self._name}, reading"
@@ -121,7 +121,7 @@ class QueueReplayAttempt(ReplayAttempt):
         `at_limit` is the number of messages that the attempt had to archive because they reached their delivery limit.
         """
         running = self.running
-        if self.spec.target.is_archive:
+        if self.spec.archives:
             with edit_state(running) as state:
                 state.archived_at_limit += at_limit
             count = ledger.count_messages_archived_by_job(running.job.pk, running.progress)

@@ -9,7 +9,7 @@ from brokers.messages.ledger import attachment, doubt_log, ledger
 from brokers.messages.ledger.doubt_log import Cause
 from brokers.messages.ledger.ledger import MessageOutcome, Repeat
 from brokers.messages.ledger.redeliveries import RedeliveryTracker
-from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.spec import PutBackSpec, Spec
 from brokers.messages.ledger.state import edit_state, load_state
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading.queues.facts import get_api_as_management_user
@@ -84,7 +84,7 @@ class ReplayAttempt:
 
         This can take seconds, so call it before reading any messages.
         """
-        if self.spec.target.requires_publishing:
+        if self.spec.target:
             self._routes = fetch_routes(self.target, self.target_vhost)
             self._sources = load_source_finder(self.source, self.spec, self._routes.topology)
 
@@ -168,7 +168,7 @@ class ReplayAttempt:
     @property
     def _is_paced(self) -> bool:
         # A dead-letter queue had the same TTL and no consumers before the messages left it.
-        returns_dead_letters = self.spec.target.is_put_back and self._sources.is_dead_letter_queue
+        returns_dead_letters = self.spec.is_put_back and self._sources.is_dead_letter_queue
         return (self.spec.max_backlog is not None or self.spec.keeps_length_limits) and not returns_dead_letters
 
     def _build_pacer(self) -> TargetPacer | None:
@@ -180,7 +180,7 @@ class ReplayAttempt:
         )
 
     def _build_preparer(self, exchanges: TargetExchanges, publishing: Connection) -> Preparer:
-        if self.spec.target.is_put_back:
+        if isinstance(self.spec, PutBackSpec):
             return PutBackPreparer(self.target, self.spec, self._sources, exchanges, publishing.frame_max)
         return build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit)
 
@@ -226,10 +226,10 @@ class ReplayAttempt:
     def _build_job_counts(self, mover: MessageMover, total: int) -> dict[str, int]:
         """Return the job's message counts (total, sent, in doubt and so on) for the UI and the API."""
         by = mover.counts
-        counts = {"deleted": by[MessageOutcome.DELETED]} if self.spec.target.kind == "nowhere" else {}
-        if self.spec.target.is_archive and by[MessageOutcome.DELETED]:
+        counts = {"deleted": by[MessageOutcome.DELETED]} if self.spec.deletes else {}
+        if self.spec.archives and by[MessageOutcome.DELETED]:
             counts["to_inbox"] = by[MessageOutcome.DELETED] + load_state(self.running.progress).archived_at_limit
-        if self.spec.target.is_put_back:
+        if self.spec.is_put_back:
             counts["put_back"] = by[MessageOutcome.SENT]
         if by[MessageOutcome.SENT_BEFORE]:
             counts["sent_before"] = by[MessageOutcome.SENT_BEFORE]

@@ -1,7 +1,6 @@
 """Runs a replay job until it is complete, reconnecting after failures."""
 
 import logging
-import sys
 
 from brokers.core import clock
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
@@ -47,7 +46,7 @@ def run_replay(running: RunningJob) -> None:
     """Run or resume a replay. Raises StopJob, JobFailedError, ReplayError or BrokerError."""
     spec = parse_replay_spec(running.params)
     source = running.job.broker
-    target = source if spec.target.broker_id is None else Broker.objects.filter(pk=spec.target.broker_id).first()
+    target = source if spec.target_broker_id is None else Broker.objects.filter(pk=spec.target_broker_id).first()
     if source is None or target is None:
         raise ReplayError(BROKER_REMOVED)
     with durable_commits():
@@ -223,7 +222,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     """Return a sentence saying how many selected messages were gone when the job ran, or "" if none were."""
     if spec.select.from_scan is None and not spec.is_edited:
         return ""
-    selected = min(spec.select.count or 0, spec.first or sys.maxsize)
+    selected = spec.selected_count or 0
     missing = selected - ledger.count_first_deliveries(running.job.pk) - running.counts.get("damaged", 0)
     if missing <= 0:
         return ""
@@ -239,7 +238,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
 def _describe_messages_that_cannot_be_resent(running: RunningJob, one_pass: _Attempt) -> str:
     """Return a warning if some unconfirmed messages have left the source queue and so can't be resent."""
     spec, counts = one_pass.spec, running.counts
-    if spec.from_archive or not spec.target.requires_publishing or not counts.get("in_doubt") or "left" not in counts:
+    if spec.from_archive or spec.target is None or not counts.get("in_doubt") or "left" not in counts:
         return ""
     gone = counts["in_doubt"] - counts["left"] - one_pass.count_messages_archived_since_start()
     if gone <= 0:

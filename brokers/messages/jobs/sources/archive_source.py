@@ -10,7 +10,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages.jobs.sources.stored_source import StoredSource, build_delivery
 from brokers.messages.ledger.attachment import Attachment
 from brokers.messages.ledger.ledger import MessageOutcome
-from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.sending.batch import ReplayMessage, SourceMessage
 from brokers.messages.store import segments, storage
@@ -46,10 +46,10 @@ class ArchiveSource(StoredSource):
         self._digests = {*attachment.digests, *map(bytes.fromhex, spec.select.digests)}
         self._ids = set(attachment.archive_ids)
         # The user has decided about these messages, or they go to no consumer.
-        self._ignores_doubts = spec.settles is not None or spec.target.is_put_back
+        self._ignores_doubts = spec.settles is not None or spec.is_put_back
         self._damaged: set[int] = set()
-        live = Job.objects.filter(source=job.source, state__in=LIVE).values_list("pk", "params__target__is_put_back")
-        self._live_job_ids = {pk for pk, is_put_back in live if not is_put_back}
+        live = Job.objects.filter(kind=REPLAY, source=job.source, state__in=LIVE).values_list("pk", "params")
+        self._live_job_ids = {pk for pk, params in live if not parse_replay_spec(params).is_put_back}
 
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
         for ids in storage.split_ids_into_batches(sorted(self._iter_selected_sizes()), _BATCH):

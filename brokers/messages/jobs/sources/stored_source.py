@@ -61,7 +61,7 @@ class StoredSource(MessageSource):
 
     def record_outcomes(self, batch: Batch) -> None:
         if sent := [message.source for message in batch.messages if message.outcome in _SENT]:
-            self.erase(sent, Place.PUT_BACK if self.spec.target.is_put_back else Place.REPLAYED)
+            self.erase(sent, Place.PUT_BACK if self.spec.is_put_back else Place.REPLAYED)
         self.release([message for message in batch.messages if message.outcome not in GONE])
 
     def stop(self) -> None:

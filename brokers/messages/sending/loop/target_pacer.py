@@ -159,8 +159,8 @@ class TargetPacer:
     def _find_idle_hazard(self, queue: TargetQueue, destination: Destination) -> str:
         if queue.unused_ms is not None:
             return f"RabbitMQ deletes it with its messages after {_format_ms(queue.unused_ms)} without use"
-        is_named = self._spec.target.kind in {"queue", "exchange"}
-        if is_named and self._paths.is_delay_queue(queue.name):
+        target = self._spec.target
+        if target and target.is_named and self._paths.is_delay_queue(queue.name):
             return ""
         if queue.ttl_ms is not None:
             return f"its messages expire after {_format_ms(queue.ttl_ms)}"

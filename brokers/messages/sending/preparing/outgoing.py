@@ -122,11 +122,11 @@ class _PublishPlan:
 
 
 class MessagePreparer:
-    """Prepares a replay's messages for publishing."""
+    """Prepares a replay's messages for publishing. Without a target, it reads what a deletion's ledger records."""
 
     def __init__(
         self,
-        target: Target,
+        target: Target | None,
         token: str,
         *,
         hold_after: int,
@@ -144,8 +144,7 @@ class MessagePreparer:
         self._has_mapped_source = bool(mapping and mapping.source_queue)
         self._edit = edit
         self._target = target
-        # Messages are removed from the source without being published.
-        self.deletes = not target.requires_publishing
+        self.deletes = target is None
         self._token = token
         self._hold_after = hold_after
         self._drop = _DROP if impersonates else _DROP_WITH_USER
@@ -153,8 +152,9 @@ class MessagePreparer:
         self._sent_by_header = encode_header_name(SENT_BY) + self._replay
         # Messages that failed in the same second for the same reason have identical failure headers.
         self._plan = lru_cache(maxsize=256)(self._plan_from_headers)
-        chooser = chooser or DestinationChooser(target, self._sources, None, None)
-        self._choose_destination = lru_cache(maxsize=1024)(chooser.choose)
+        if target and chooser is None:
+            chooser = DestinationChooser(target, self._sources, None, None)
+        self._choose_destination = lru_cache(maxsize=1024)(chooser.choose if chooser else lambda *_: _NO_DESTINATION)
         self._plan_by_source = lru_cache(maxsize=256)(self._build_publish_plan)
 
     def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing:
@@ -165,8 +165,6 @@ class MessagePreparer:
 
         Raises BrokerError if a permission check fails.
         """
-        if self._target.is_archive:
-            return _describe_archived_message(message)
         if self._edit is None:
             return self._build_outgoing_message(message, number, key)
         outgoing = self._build_outgoing_message(
@@ -268,7 +266,7 @@ class MessagePreparer:
         is_to_source = bool(source.queue) and destination.queue == source.queue
         is_parking = not is_to_source and self._sources.is_parking(destination.address)
         restores = not (why_held or self.deletes or is_parking)
-        if is_to_source or self._target.kind == "origin":
+        if is_to_source or (self._target and self._target.kind == "origin"):
             message = exclude_received_reports(message, origin)
         if self._edit is None and not source.has_failed:
             message.libraries = tuple(library for library in message.libraries if not library.marks_retries)
@@ -342,18 +340,27 @@ class MessagePreparer:
         )
 
 
-def _describe_archived_message(message: Delivery) -> Outgoing:
-    """Read only what the ledger records, because the message is stored as it is."""
-    properties = message.properties
-    try:
-        has_counts = REPLAYS in properties or b"x-delivery-count" in properties
-        raw = get_raw_headers(properties, _READ) if has_counts else {}
-        message_id = get_text_property(properties, "message_id") or b""
-        replays = decode_count(raw.get(REPLAYS)) or 0
-        delivery_count = decode_count(raw.get(b"x-delivery-count"))
-    except CodecError:
-        return Outgoing(b"", b"", properties, b"", 0, None)
-    return Outgoing(b"", b"", properties, b"", replays, delivery_count, message_id=message_id)
+class ArchivePreparer:
+    """Reads only what the ledger records, because the message is stored as it is."""
+
+    deletes = True
+
+    def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing:
+        del number, key
+        properties = message.properties
+        try:
+            has_counts = REPLAYS in properties or b"x-delivery-count" in properties
+            raw = get_raw_headers(properties, _READ) if has_counts else {}
+            message_id = get_text_property(properties, "message_id") or b""
+            replays = decode_count(raw.get(REPLAYS)) or 0
+            delivery_count = decode_count(raw.get(b"x-delivery-count"))
+        except CodecError:
+            return Outgoing(b"", b"", properties, b"", 0, None)
+        return Outgoing(b"", b"", properties, b"", replays, delivery_count, message_id=message_id)
+
+    def has_sent(self, message: Delivery) -> bool:
+        del message
+        return False
 
 
 def _find_address_to_record(

@@ -4,9 +4,9 @@ import logging
 
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.content.source.finder import SourceFinder
-from brokers.messages.ledger.spec import Edit, Spec
+from brokers.messages.ledger.spec import HOLD_NONE, Edit, PutBackSpec, ReplaySpec, Spec
 from brokers.messages.reading.queues.facts import get_api_as_management_user
-from brokers.messages.sending.preparing.outgoing import MessagePreparer
+from brokers.messages.sending.preparing.outgoing import ArchivePreparer, MessagePreparer
 from brokers.messages.sending.routing.chooser import DestinationChooser
 from brokers.messages.sending.routing.consumers import TargetConsumers
 from brokers.messages.sending.routing.exchanges import TargetExchanges
@@ -24,26 +24,33 @@ def build_message_preparer(
     sources: SourceFinder,
     exchanges: TargetExchanges | None,
     edit: Edit | None = None,
-) -> MessagePreparer:
+) -> MessagePreparer | ArchivePreparer:
+    """Return the preparer for a replay, a deletion or an archive job."""
+    if spec.archives:
+        return ArchivePreparer()
+    token = spec.token or "(replay ID)"
+    reader = load_content_reader(spec.queue)
+    if not isinstance(spec, ReplaySpec):
+        return MessagePreparer(None, token, hold_after=HOLD_NONE, impersonates=False, sources=sources, reader=reader)
     keeps_user = _has_impersonator_tag(target)
     if edit is not None and not keeps_user:
         username = get_amqp_address(target, spec.target_vhost).username
         keeps_user = get_text_property(edit.properties, "user_id") == username.encode()
     return MessagePreparer(
         spec.target,
-        spec.token or "(replay ID)",
+        token,
         hold_after=spec.hold_after,
         impersonates=keeps_user,
         edit=edit,
         sources=sources,
-        reader=load_content_reader(spec.queue),
+        reader=reader,
         header_edits=spec.header_edits,
         chooser=build_destination_chooser(spec, target, sources, exchanges),
     )
 
 
 def build_destination_chooser(
-    spec: Spec, target: Broker, sources: SourceFinder, exchanges: TargetExchanges | None
+    spec: ReplaySpec | PutBackSpec, target: Broker, sources: SourceFinder, exchanges: TargetExchanges | None
 ) -> DestinationChooser:
     consumers = TargetConsumers(target, spec.target_vhost, sources.target_paths.topology, spec.retry_answers)
     return DestinationChooser(spec.target, sources, exchanges, consumers)

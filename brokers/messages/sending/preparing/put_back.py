@@ -10,7 +10,7 @@ from brokers.messages.content.source.claims import read_claims
 from brokers.messages.content.source.finder import Source, SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message
-from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.spec import PutBackSpec, Spec
 from brokers.messages.reading.queue_lock import QueueLock
 from brokers.messages.reading.queues.free_space import QueueFullError, fetch_queue_capacity
 from brokers.messages.sending.preparing.outgoing import Outgoing
@@ -39,7 +39,7 @@ class PutBackPreparer:
     deletes = False
 
     def __init__(
-        self, broker: Broker, spec: Spec, sources: SourceFinder, exchanges: TargetExchanges, frame_max: int
+        self, broker: Broker, spec: PutBackSpec, sources: SourceFinder, exchanges: TargetExchanges, frame_max: int
     ) -> None:
         self._queue = spec.queue
         self._sources = sources

@@ -65,8 +65,8 @@ class RiskCheck:
         self._source_queues.add(source.queue)
         if _AMQP10_TYPE in outgoing.properties:
             self._has_amqp10_body = True
-        if source.is_unexpected:
-            self._has_unexpected_source = self._spec.target.kind in {"own_queue", "origin"}
+        if source.is_unexpected and self._spec.target and not self._spec.target.is_named:
+            self._has_unexpected_source = True
         if destination.unanswered_queue:
             self.unanswered_queues.add(destination.unanswered_queue)
         if destination.uses_replay_exchange:
@@ -93,12 +93,12 @@ class RiskCheck:
         ]
         if self._has_unexpected_source:
             risks.append(_UNEXPECTED_SOURCE)
-        if self._spec.target.kind != "nowhere" and self._uses_amqp10():
+        if not self._spec.deletes and self._uses_amqp10():
             # Stored messages have lost the fields already.
             detail = amqp10_use.LOST_FIELDS if self._spec.from_archive else amqp10_use.WARNING
             risks.append(Risk(RiskCode.AMQP10, "Message fields can be lost", detail))
         uses_mqtt = any(name.startswith("mqtt-subscription-") for name in self._source_queues)
-        if self._spec.target.kind != "nowhere" and uses_mqtt:
+        if not self._spec.deletes and uses_mqtt:
             risks.append(_MQTT)
         return tuple(dict.fromkeys(risks))
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.content.source.claims import Address
 from brokers.messages.errors import ReplayError
-from brokers.messages.ledger.spec import HOLD_NONE, Spec, Target
+from brokers.messages.ledger.spec import HOLD_NONE, ReplaySpec, Spec, Target
 from brokers.messages.sending.preparing.outgoing import MessagePreparer
 from brokers.messages.sending.preparing.preparation import build_message_preparer
 from brokers.messages.sending.routing.exchanges import OnDeclare, TargetExchanges
@@ -22,7 +22,7 @@ def count_by_source_queue(
     broker: Broker, vhost: str, queue: str, messages: Iterable[tuple[Delivery, int]], *, is_archive: bool = False
 ) -> Counter[str]:
     """Sum up (message, count) pairs. An unknown or contradicted source is "". Raises BrokerError."""
-    spec = Spec(vhost, queue, target=Target("own_queue"), from_archive=is_archive)
+    spec = ReplaySpec(vhost, queue, target=Target("own_queue"), from_archive=is_archive)
     preparer = MessagePreparer(
         spec.target,
         "",

@@ -43,8 +43,6 @@ class DestinationChooser:
 
     def choose(self, source: Source, arrival: Address) -> Destination:
         """`arrival` is how the message reached the queue that it is in. Raises BrokerError."""
-        if not self._target.requires_publishing:
-            return Destination()
         destination = self._choose_route(source, arrival)
         if destination.held or not self._drops_rejection(destination, source):
             return destination

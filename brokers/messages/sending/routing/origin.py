@@ -11,16 +11,15 @@ from brokers.topology.reading import Topology, fetch_topology
 
 def load_source_finder(source: Broker, spec: Spec, target_topology: Topology) -> SourceFinder:
     """Return a replay's source finder, fetching the source's topology if the target's differs. Raises BrokerError."""
-    target = spec.target
     archived_from = None
     if spec.from_archive:
         archived_from = next(iter(load_queue_details(source.pk, spec.vhost, [spec.queue])), QueueDetail())
-    if target.vhost in {None, spec.vhost} and target.broker_id in {None, source.pk}:
+    if spec.target_vhost == spec.vhost and spec.target_broker_id in {None, source.pk}:
         return SourceFinder(spec.queue, target_topology, archived_from=archived_from)
     try:
         return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology, archived_from)
     except NotFoundError, ForbiddenError, NoVhostPermissionsError:
         # An archive outlives its vhost, and a named target needs no source queue.
-        if not spec.from_archive and target.kind in {"own_queue", "origin"}:
+        if not spec.from_archive and spec.target and not spec.target.is_named:
             raise
     return SourceFinder(spec.queue, Topology({}, {}, ()), target_topology)

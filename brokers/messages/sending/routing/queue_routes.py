@@ -102,8 +102,7 @@ class QueueRouteChooser:
         obstacle = self._exchanges.find_obstacle(queue) if self._exchanges else ""
         if not obstacle:
             return replace(by_name, exchange=name_replay_route(queue), routing_key=key, uses_replay_exchange=True)
-        if self._target.is_put_back and not must_keep_key:
-            # Put back has no option to turn the key off.
+        if self._target.is_key_optional and not must_keep_key:
             return by_name
         return Destination(held=explain_key_obstacle(obstacle, must_keep_key=must_keep_key))
 

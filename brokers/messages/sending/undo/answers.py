@@ -29,5 +29,5 @@ def release_copies_if_answered(job: Job) -> None:
 
 def _exclude_answered(job: Job, queues: Iterable[str]) -> list[str]:
     spec = parse_replay_spec(job.params)
-    broker_id = spec.target.broker_id or job.broker_id or 0
+    broker_id = spec.target_broker_id or job.broker_id or 0
     return [queue for queue in queues if load_choice(broker_id, spec.target_vhost, queue, RETRIES) != "no"]

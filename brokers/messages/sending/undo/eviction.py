@@ -119,7 +119,7 @@ class UndoSpace:
         for segment in self._iter_evictable():
             evictable[segment.job_id] += segment.stored_bytes
         owners = Job.objects.filter(pk__in=get_ids_of_jobs_with_copies()).values_list("pk", "params")
-        replays = {pk for pk, params in owners if parse_replay_spec(params).target.requires_publishing}
+        replays = {pk for pk, params in owners if parse_replay_spec(params).target}
         in_use = _list_jobs_whose_copies_are_in_use()
         totals = (
             ArchiveSegment.objects.filter(job_id__isnull=False)

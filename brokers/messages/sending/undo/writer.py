@@ -156,14 +156,14 @@ class UndoWriter:
 
     def _build_error(self, reason: str) -> ReplayError:
         spec = self._spec
-        if spec.is_synchronous and not spec.target.requires_publishing:
+        if spec.is_synchronous and spec.target is None:
             # Nobody would resume the job, because its request returns.
             return ReplayError(f"Stopped because {reason} {DELETE_WITHOUT_UNDO}")
         detail = (
             f"Paused because {reason} To continue without undo, select “Resume without undo” on the job's page, or "
             f"call POST /replays/{self._job.pk}/disable-undo and then /resume in the API."
         )
-        if spec.target.is_for_consumers and spec.settles is None:
+        if spec.is_for_consumers and spec.settles is None:
             detail += " With the command, run it again with --no-undo."
         return ReplayPausedError(detail)
 

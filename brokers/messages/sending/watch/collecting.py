@@ -59,7 +59,7 @@ def _list_replays(broker_id: int, vhost: str, queue: str, tokens: set[str]) -> l
         watch = load_watch(job.progress)
         if queue in watch.failure_queues:
             spec = parse_replay_spec(job.params)
-            if (spec.target.broker_id or job.broker_id, spec.target_vhost) == (broker_id, vhost):
+            if (spec.target_broker_id or job.broker_id, spec.target_vhost) == (broker_id, vhost):
                 found.append((job, watch))
     return found
 

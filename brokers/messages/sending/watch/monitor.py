@@ -110,7 +110,7 @@ class ReplayMonitor:
         Raises UnreachableError if a protected replay must try again.
         """
         routes = {message.route for message in messages} - self._routes
-        if not routes or self._spec.target.is_put_back:
+        if not routes or self._spec.is_put_back:
             return
         may_return = self.is_local and any(map(self._may_fail_into_source, messages))
         try:
@@ -307,7 +307,7 @@ class ReplayMonitor:
         source = message.outgoing.source
         if not source.has_failed:
             return False
-        if self._spec.target.kind in {"origin", "own_queue"}:
+        if self._spec.target and not self._spec.target.is_named:
             return True
         if not source.queue:
             # Some libraries don't record the queue.

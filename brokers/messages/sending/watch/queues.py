@@ -5,8 +5,10 @@ import math
 from django.db.models import Q
 
 from brokers.core import clock
+from brokers.jobs.models import Job
 from brokers.messages.ledger.ledger import MessageOutcome, Repeat, iter_logged_messages
 from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import parse_replay_spec
 from brokers.messages.ledger.watch_state import QueueSample
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
 from brokers.messages.reading.queues import facts
@@ -36,12 +38,15 @@ def count_removed_messages(broker_id: int, vhost: str, queue: str, since_ms: int
     # The original of a safety copy is counted already.
     removed = archived.exclude(place=Place.COPY).count()
     job_ids = set()
-    rows = batches.values_list("job_id", "outcomes", "job__params__inbox", "job__params__target__kind")
-    for job_id, codes, from_archive, kind in rows:
-        if from_archive and kind == "inbox":
+    rows = list(batches.values_list("job_id", "outcomes"))
+    jobs = Job.objects.filter(pk__in={job_id for job_id, _ in rows}).values_list("pk", "params")
+    specs = {pk: parse_replay_spec(params) for pk, params in jobs}
+    for job_id, codes in rows:
+        spec = specs[job_id]
+        if spec.from_archive and spec.archives:
             # These rows came from undo copies.
             removed -= len(codes)
-        elif not from_archive and kind != "inbox":
+        elif not spec.from_archive and not spec.archives:
             removed += sum(map(bytes(codes).count, REMOVED))
             if not _DOUBTED.isdisjoint(bytes(codes)):
                 job_ids.add(job_id)

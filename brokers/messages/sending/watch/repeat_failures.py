@@ -84,8 +84,8 @@ def record_removed_failures(job_id: int, broker_id: int, vhost: str, queue: str,
     # A message keeps its deduplication key through all replays.
     removed = {
         (line.entry.key, line.entry.replays - 1)
-        for other_id, from_archive in others.values_list("pk", "params__inbox")
-        if not from_archive
+        for other_id, params in others.values_list("pk", "params")
+        if not parse_replay_spec(params).from_archive
         for line in ledger.iter_logged_messages(other_id, REMOVED, Q(written_ms__gte=since_ms))
         if line.entry.replays > 1
     }

@@ -30,7 +30,6 @@ class Outcome(StrEnum):
     UNKNOWN = "unknown"
 
 
-_DONE = {"inbox": "to_inbox", "nowhere": "deleted"}
 _TONES = {
     Outcome.SUCCEEDED: "ok",
     Outcome.FAILED_AGAIN: "critical",
@@ -87,10 +86,8 @@ def _describe_with_warnings(job: Job, spec: Spec) -> ReplayResult:
 
 def _describe_job(job: Job, spec: Spec) -> ReplayResult:
     counts, watch = job.counts, load_watch(job.progress)
-    done, expected = (
-        counts.get("put_back" if spec.target.is_put_back else _DONE.get(spec.target.kind, "sent"), 0),
-        _get_expected_count(job, spec),
-    )
+    done = counts.get(spec.count_name, 0)
+    expected = _get_expected_count(job, spec)
     progress = format_count(done) + (f" of {format_count(expected)}" if expected else "")
     if job.state in ACTIVE:
         return ReplayResult(Outcome.RUNNING, f"In progress: {progress}")
@@ -103,15 +100,13 @@ def _describe_job(job: Job, spec: Spec) -> ReplayResult:
     if job.state == JobState.DONE:
         return _describe_shortfall(job, spec, done, expected) or _describe_sent_messages(job)
     outcome = Outcome.PAUSED if job.is_live else Outcome.CANCELED
-    sent = f"{_describe_sent_messages(job).headline}." if counts.get("sent") and spec.target.is_for_consumers else ""
+    sent = f"{_describe_sent_messages(job).headline}." if counts.get("sent") and spec.is_for_consumers else ""
     return ReplayResult(outcome, f"{outcome.capitalize()} after {progress}", sent)
 
 
 def _get_expected_count(job: Job, spec: Spec) -> int | None:
-    if count := spec.select.count:
-        return min(count, spec.first or count)
     if not spec.select.selects_all:
-        return None
+        return spec.selected_count
     total = load_state(job.progress).total
     return job.counts.get("total") if total is None else total
 
@@ -143,7 +138,7 @@ def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -
     """Return the result of a finished job, unless it sent all its messages."""
     counts = job.counts
     summary = describe_replay_result(counts).rstrip(".")
-    sent = f" {_describe_sent_messages(job).headline}." if counts.get("sent") and spec.target.is_for_consumers else ""
+    sent = f" {_describe_sent_messages(job).headline}." if counts.get("sent") and spec.is_for_consumers else ""
     if counts.get("in_doubt"):
         return ReplayResult(Outcome.INCOMPLETE, summary, f"Decide what to do with the messages in doubt.{sent}")
     if counts.get("unroutable") or counts.get("held"):
@@ -158,7 +153,7 @@ def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -
         return ReplayResult(Outcome.INCOMPLETE, f"{summary}, {format_count(missing)} {where}", sent.strip())
     if not done:
         return ReplayResult(Outcome.EMPTY, summary if counts.get("sent_before") else "No messages found")
-    return None if spec.target.is_for_consumers else ReplayResult(Outcome.SUCCEEDED, summary)
+    return None if spec.is_for_consumers else ReplayResult(Outcome.SUCCEEDED, summary)
 
 
 def _describe_sent_messages(job: Job) -> ReplayResult:

@@ -9,9 +9,9 @@ from dashboard.messages.queries.replays.dry_run import Amount, DryRunSummary
 _NAMED_QUEUES: Final = 2
 
 
-def build_dialog_title(verb: str, amount: Amount, target: Target, summary: DryRunSummary) -> str:
+def build_dialog_title(verb: str, amount: Amount, target: Target | None, summary: DryRunSummary) -> str:
     """For example, `Replay 208 messages to billing.charge?`."""
-    if not target.requires_publishing:
+    if target is None:
         return f"{verb} {amount}?"
     return f"{verb} {amount} to {_describe_target(amount, target, summary)}?"
 

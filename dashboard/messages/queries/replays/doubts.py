@@ -7,7 +7,7 @@ from typing import Final, Literal
 from brokers.messages.ledger import doubt_log, ledger
 from brokers.messages.ledger.doubt_log import Cause, TargetSearchResult
 from brokers.messages.ledger.ledger import LoggedMessage, MessageOutcome
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import Spec
 from dashboard.messages.queries.replays.visible_replays import Replay
 
 Decision = Literal["again", "arrived"]
@@ -102,9 +102,7 @@ def group_unconfirmed_messages(replay: Replay) -> list[UnconfirmedMessageGroup]:
             cause = Cause.IDENTICAL
         lines[cause, search].append((line.batch, line.place))
     groups = [
-        UnconfirmedMessageGroup(
-            cause, search, tuple(members), *recommend_whether_to_resend(cause, search, replay.spec.target)
-        )
+        UnconfirmedMessageGroup(cause, search, tuple(members), *recommend_whether_to_resend(cause, search, replay.spec))
         for (cause, search), members in lines.items()
     ]
     return sorted(groups, key=lambda group: -len(group.lines))
@@ -119,14 +117,14 @@ def _find_duplicate_content_hashes(job_id: int, doubts: list[LoggedMessage]) -> 
     return {digest for digest, count in redelivered.items() if max(count, handled[digest]) > 1}
 
 
-def recommend_whether_to_resend(cause: Cause, search: TargetSearchResult, target: Target) -> tuple[Decision, str]:
+def recommend_whether_to_resend(cause: Cause, search: TargetSearchResult, spec: Spec) -> tuple[Decision, str]:
     """Recommend whether to resend messages whose delivery is uncertain, and give the reason.
 
     A message that is known to have arrived is not in doubt, so deleting is recommended only if the job was a deletion.
     """
-    if target.kind == "nowhere":
+    if spec.deletes:
         return "arrived", "These messages match your selection for deletion."
-    if target.kind == "inbox":
+    if spec.archives:
         return "again", "The archive may get duplicates, but nothing is lost."
     if search is TargetSearchResult.NO_QUEUE:
         return "again", "RabbitMQ drops messages that reach no queue. Check the bindings first."

@@ -28,9 +28,9 @@ def describe_missing_job_permission(rights: Rights, job: Job) -> str:
     # Resolving messages in doubt continues the job that left them.
     while spec.settles and (earlier := Job.objects.filter(pk=spec.settles.job_id).first()):
         spec = parse_replay_spec(earlier.params)
-    target = job.broker if spec.target.broker_id is None else Broker.objects.filter(pk=spec.target.broker_id).first()
+    target = job.broker if spec.target_broker_id is None else Broker.objects.filter(pk=spec.target_broker_id).first()
     places = _locate(job.broker, spec.vhost), _locate(target, spec.target_vhost)
-    for permission, place in list_requirements(*places, deletes=spec.target.kind == "nowhere"):
+    for permission, place in list_requirements(*places, deletes=spec.deletes):
         if not rights.has_permission(permission, place.broker.pk if place.broker else None, place.vhost or None):
             return describe_missing_permission(rights, permission, place.broker, place.vhost)
     return ""

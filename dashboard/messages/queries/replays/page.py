@@ -157,10 +157,10 @@ class ReplayPage:
         elif ARCHIVE_ADVICE in self.cause and self.may_steer and self.replay.job.broker_id:
             query = urlencode({"vhost": self.replay.spec.vhost, "name": self.replay.spec.queue})
             step = "Move to archive…", f"{reverse('pages:scan_move', args=[self.replay.job.broker_id])}?{query}"
-        elif self.replay.spec.target.is_archive and self.result.outcome is Outcome.SUCCEEDED:
+        elif self.replay.spec.archives and self.result.outcome is Outcome.SUCCEEDED:
             place = self.replay.job.broker_id or 0, self.replay.spec.vhost, self.replay.spec.queue
             step = "View the archived messages", get_archive_url(*place)
-        elif self.replay.spec.target.is_put_back and self.result.outcome is Outcome.SUCCEEDED:
+        elif self.replay.spec.is_put_back and self.result.outcome is Outcome.SUCCEEDED:
             step = "View the messages", self.target_messages_url
         elif self.target_queue_url and (self.result.is_pending or self.result.outcome is Outcome.UNKNOWN):
             step = "View the target queue", self.target_queue_url
@@ -299,7 +299,7 @@ def build_replay_page(
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
     cells = build_live_progress_values(replay, progress)
-    tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target)
+    tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec)
     listed = NOT_CONFIRMED if open_only else ()
     lines = read_ledger_messages(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
     return ReplayPage(
@@ -325,10 +325,8 @@ def build_replay_page(
 
 def build_ledger_row(replay: Replay, message: LedgerMessage, zone: dt.tzinfo) -> LedgerRow:
     word, icon, tone = OUTCOMES[message.outcome]
-    if message.outcome is MessageOutcome.DELETED and replay.spec.target.is_archive:
-        word = "Archived"
-    if message.outcome in {MessageOutcome.DELETED, MessageOutcome.SENT} and replay.spec.target.is_put_back:
-        word = "Put back"
+    if message.outcome in {MessageOutcome.DELETED, MessageOutcome.SENT}:
+        word = replay.spec.result_label
     return LedgerRow(message, formats.to_datetime(message.written_ms, zone), word, icon, tone)
 
 

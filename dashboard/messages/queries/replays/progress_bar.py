@@ -14,8 +14,8 @@ def get_expected_message_count(replay: Replay, dry_run: DryRunSummary | None) ->
 
     If the replay selects messages with a filter, the number is known only after a dry run has read the whole queue.
     """
-    if count := replay.spec.select.count:
-        return min(count, replay.spec.first or count)
+    if count := replay.spec.selected_count:
+        return count
     if replay.spec.select.selects_all:
         total = replay.job.counts.get("total", load_state(replay.job.progress).total)
         return total if isinstance(total, int) else None

@@ -34,7 +34,7 @@ class ReplayRow:
     @property
     def sent_count_text(self) -> str:
         """The number of delivered messages, with the total if it is known."""
-        if not self.replay.spec.target.requires_publishing:
+        if self.replay.spec.target is None:
             return ""
         total, sent = self.replay.job.counts.get("total"), formats.format_count(self.replay.get_message_count("sent"))
         return (

@@ -8,7 +8,7 @@ from django.urls import reverse
 from brokers.core.text import formats
 from brokers.jobs.models import Job
 from brokers.messages.jobs.erase.job_copies import count_copies, list_follow_up_jobs
-from brokers.messages.ledger.spec import HOLD_NONE, parse_replay_spec
+from brokers.messages.ledger.spec import HOLD_NONE, DeleteSpec, ReplaySpec, parse_replay_spec
 from brokers.messages.sending.undo.availability import UndoOffer
 from brokers.messages.store.undo_copies import count_dropped_copies, summarize_undo_copies
 from dashboard.accounts.models import AuditEntry
@@ -55,11 +55,10 @@ def build_undo_notice(rights: Rights, offer: UndoOffer | None) -> UndoNotice | N
 def build_undo_card(rights: Rights, replay: Replay, zone: dt.tzinfo) -> UndoCard | None:
     """Return None unless the job has ended, and has copies or is a replay or deletion that handled messages."""
     job = replay.job
-    target = replay.spec.target
-    if job.is_live or job.broker_id is None or target.is_archive:
+    if job.is_live or job.broker_id is None or replay.spec.archives:
         return None
     copies = summarize_undo_copies(job.pk)
-    if target.is_put_back and not copies.count:
+    if replay.spec.is_put_back and not copies.count:
         return None
     if not copies.count and not any(map(replay.get_message_count, ("sent", "deleted", "in_doubt", "safety_copies"))):
         return None
@@ -85,7 +84,7 @@ def _was_erased(job: Job) -> bool:
 def describe_duplicate_risk(job: Job) -> str:
     """Return the warning for using a job's undo copies, or "" if the job only deleted the messages."""
     spec = parse_replay_spec(job.params)
-    if not spec.target.requires_publishing and spec.settles is None:
+    if isinstance(spec, DeleteSpec):
         return ""
     warning = (
         f"These messages were already sent (job {job.pk}), and Warren can't recall them. If you replay them again, "
@@ -97,10 +96,10 @@ def describe_duplicate_risk(job: Job) -> str:
 def _build_replay_params(replay: Replay) -> dict[str, str]:
     """Open the dialog with the job's own target."""
     spec = replay.spec
-    target = spec.target
     params = {"vhost": spec.vhost, "name": spec.queue, "undo_of": str(replay.job.pk)}
-    if not target.is_for_consumers or replay.hides_target or replay.target is None or spec.is_edited:
+    if not isinstance(spec, ReplaySpec) or replay.hides_target or replay.target is None or spec.is_edited:
         return params
+    target = spec.target
     options = {
         "to": target.kind,
         "to_queue": target.queue,

@@ -52,13 +52,6 @@ class Replay:
         return self.job.broker.name if self.job.broker else "a removed broker"
 
     @property
-    def noun(self) -> str:
-        """The word that the UI uses for this job: "replay", "deletion" and so on."""
-        if self.spec.target.is_put_back:
-            return "put-back job"
-        return {"nowhere": "deletion", "inbox": "archive job"}.get(self.spec.target.kind, "replay")
-
-    @property
     def target_vhost(self) -> str:
         return self.spec.target_vhost
 
@@ -67,13 +60,10 @@ class Replay:
         """A description of where the messages go. If a dry run found only a few queues, they are listed by name."""
         if self.hides_target:
             return "a target you can't access"
-        if not self.spec.target.is_for_consumers:
-            return describe_target(self.spec.target)
         is_sent_back = self.spec.target in {Target(), Target("own_queue"), Target("own_queue", keep_routing_key=True)}
         if is_sent_back and 0 < len(self.target_queues) <= _QUEUES_NAMED:
             return ", ".join(self.target_queues)
-        elsewhere = self.spec.target.broker_id is not None
-        return describe_target(self.spec.target, self.target if elsewhere else None)
+        return describe_target(self.spec, self.target)
 
     @property
     def target_queues(self) -> tuple[str, ...]:
@@ -82,9 +72,9 @@ class Replay:
         Empty if the replay doesn't target a specific queue and had no dry run.
         """
         target = self.spec.target
-        return (
-            (target.queue,) if target.kind == "queue" else self.dry_run_summary.queues if self.dry_run_summary else ()
-        )
+        if target and target.kind == "queue":
+            return (target.queue,)
+        return self.dry_run_summary.queues if self.dry_run_summary else ()
 
     @property
     def dry_run_summary(self) -> DryRunSummary | None:
@@ -215,13 +205,11 @@ def _can_view_vhost(rights: Rights, broker_id: int | None, vhost: str) -> bool:
 
 def _build_replays_for_user(rights: Rights, jobs: list[Job]) -> list[Replay]:
     specs = [parse_replay_spec(job.params) for job in jobs]
-    others = Broker.objects.in_bulk({spec.target.broker_id for spec in specs if spec.target.broker_id is not None})
+    others = Broker.objects.in_bulk({spec.target_broker_id for spec in specs if spec.target_broker_id is not None})
     visible, reader = [], load_content_reader() if jobs else ContentReader()
     for job, spec in zip(jobs, specs, strict=True):
-        target = spec.target
-        broker = job.broker if target.broker_id is None else others.get(target.broker_id)
-        vhost = spec.vhost if target.vhost is None else target.vhost
-        hides_target = not _can_view_vhost(rights, broker.pk if broker else None, vhost)
+        broker = job.broker if spec.target_broker_id is None else others.get(spec.target_broker_id)
+        hides_target = not _can_view_vhost(rights, broker.pk if broker else None, spec.target_vhost)
         hides_nodes = not all(rights.can_see_whole_broker(end.pk) for end in (job.broker, broker) if end)
         may_peek = rights.has_permission(Permission.PEEK, job.broker_id, spec.vhost)
         may_reveal = may_peek and rights.has_permission(Permission.REVEAL, job.broker_id, spec.vhost)

@@ -6,7 +6,7 @@ from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.models import JobState
 from brokers.messages.ledger.ledger import MessageOutcome
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import load_state
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
 from brokers.messages.store.group_titles import find_group_title
@@ -75,13 +75,12 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
     if not job.is_live:
         begun += ". The message was edited" if replay.spec.is_edited else ""
         return f"{begun}. The messages came from {_name_source(replay)}." if replay.spec.from_archive else f"{begun}."
-    kind: str = replay.spec.target.kind
     queue = _name_source(replay)
-    if replay.spec.target.is_put_back:
+    if replay.spec.is_put_back:
         return f"{begun}. Messages are put back from {queue}."
-    if kind == "nowhere":
+    if replay.spec.deletes:
         return f"{begun}. Messages are deleted from {queue}."
-    if kind == "inbox":
+    if replay.spec.archives:
         return f"{begun}. Messages are moved from {queue} to the archive."
     source = f"the {replay.spec.source_name}"
     if replay.spec.is_edited:
@@ -110,21 +109,23 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     left = replay.job.counts.get("left")
     if not isinstance(left, int):
         return ""
-    archives = replay.spec.target.is_archive
+    archives = replay.spec.archives
     stored = load_state(replay.job.progress).archived_at_limit if archives else replay.get_message_count("to_inbox")
     more = f" Archived {format_quantity(stored, 'message')} that requeuing would have destroyed." if stored else ""
     held = describe_unacked_messages(replay.get_message_count("held_by_consumers"))
-    remained = f"{format_quantity(left, 'message')} remained in {place} when the {replay.noun} ended." if left else ""
+    remained = (
+        f"{format_quantity(left, 'message')} remained in {place} when the {replay.spec.noun} ended." if left else ""
+    )
     return f"{remained}{more} {held}".strip()
 
 
-def build_count_tiles(progress: ReplayProgress, came_back: int, target: Target) -> list[Tile]:
+def build_count_tiles(progress: ReplayProgress, came_back: int, spec: Spec) -> list[Tile]:
     """Return the tiles that show a replay's message counts, in display order."""
     remaining = Tile("page.waiting", "Remaining", "queued", "idle", "still in the source")
     held = Tile("page.held", "Held back", "paused", "idle", "still in the source; the message list has the reason")
-    word = "Put back" if target.is_put_back else {"inbox": "Archived", "nowhere": "Deleted"}.get(target.kind, "Sent")
-    if not target.requires_publishing:
-        detail = "returned to the archive" if target.is_put_back else "removed from the source"
+    word = spec.result_label
+    if spec.target is None:
+        detail = "returned to the archive" if spec.is_put_back else "removed from the source"
         removed = Tile("page.confirmed", word, "ok", "ok", detail)
         in_doubt = _build_tile_colored_if_nonzero(
             "page.in_doubt", "In doubt", "doubt", "warning", "needs your decision", progress.uncertain_delivery_count

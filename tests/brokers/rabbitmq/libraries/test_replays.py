@@ -6,7 +6,7 @@ import pytest
 from brokers.jobs.models import Job
 from brokers.messages.content.models import FailureMapping
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
-from brokers.messages.ledger.spec import Spec, Target
+from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.sending.preparing.dry_run_report import Duplicates
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
@@ -49,7 +49,7 @@ def test_only_the_source_queue_gets_the_original_message(
 ) -> None:
     publish(shop, sample)
     assert "1 message will be sent to queue shop.shipping" in open_dialog(watched_broker, vhost, sample.queue).text
-    [way] = dry_run_replay(watched_broker, Spec(vhost, sample.queue, target=SOURCE)).go
+    [way] = dry_run_replay(watched_broker, ReplaySpec(vhost, sample.queue, target=SOURCE)).go
     # The original route is used if it reaches only the source queue.
     assert way.queues == ("shop.shipping",)
     assert replay(watched_broker, vhost, sample.queue, target=SOURCE).counts["sent"] == 1
@@ -58,7 +58,7 @@ def test_only_the_source_queue_gets_the_original_message(
 
 def test_ambiguous_source_is_held_until_the_user_chooses(watched_broker: Broker, vhost: str, shop: Shop) -> None:
     publish(shop, SAMPLES["Spring"]._replace(queue="error"))
-    [held] = dry_run_replay(watched_broker, Spec(vhost, "error", target=SOURCE)).stay
+    [held] = dry_run_replay(watched_broker, ReplaySpec(vhost, "error", target=SOURCE)).stay
     assert "Choose a target queue" in held.reason
     assert held.reason in open_dialog(watched_broker, vhost, "error").text
     assert replay(watched_broker, vhost, "error", target=SOURCE).counts["held"] == 1
@@ -71,7 +71,7 @@ def test_dry_run_to_the_original_exchange_counts_springs_duplicates(
     watched_broker: Broker, vhost: str, shop: Shop
 ) -> None:
     publish(shop, SAMPLES["Spring"])
-    assert dry_run_replay(watched_broker, Spec(vhost, "shop.shipping.dlq")).duplicates == (Duplicates("work", 1),)
+    assert dry_run_replay(watched_broker, ReplaySpec(vhost, "shop.shipping.dlq")).duplicates == (Duplicates("work", 1),)
 
 
 def test_message_keeps_its_failure_in_another_dead_letter_queue(watched_broker: Broker, vhost: str, shop: Shop) -> None:
@@ -86,7 +86,7 @@ def test_mapped_source_queue_overrides_the_topology(watched_broker: Broker, vhos
     FailureMapping.objects.create(pattern="dead", source_queue="body.meta.from")
     publish(shop, Sample("dead", {}, '{"meta": {"from": "shop.shipping"}}'))
     assert "sent to queue shop.shipping" in open_dialog(watched_broker, vhost, "dead").text
-    assert dry_run_replay(watched_broker, Spec(vhost, "dead", target=SOURCE)).go[0].queues == ("shop.shipping",)
+    assert dry_run_replay(watched_broker, ReplaySpec(vhost, "dead", target=SOURCE)).go[0].queues == ("shop.shipping",)
     replay(watched_broker, vhost, target=SOURCE)
     assert (shop.count("shop.shipping"), shop.count("work")) == (1, 0)
 
