@@ -50,7 +50,8 @@ def compute_rolling_slope(times_ms: NDArray[np.int64] | Values, values: Values, 
     n = sum_over_window(is_known.astype(np.float64))
     t, tt = sum_over_window(is_known * at), sum_over_window(is_known * at * at)
     spread = n * tt - t * t
-    earliest = np.minimum(_find_next_known_index(is_known)[..., first], count - 1)
+    next_known = _find_next_known_index(is_known)[..., first]
+    earliest = np.minimum(next_known, count - 1)
     enough = (n >= 2) & is_known & (at - at[earliest] >= 0.5 - 1e-9) & (spread > 0)
     lean = n * sum_over_window(y * at) - t * sum_over_window(y)
     np.divide(lean, spread, out=slopes, where=enough)
@@ -60,7 +61,8 @@ def compute_rolling_slope(times_ms: NDArray[np.int64] | Values, values: Values, 
     before = _find_last_known_index(is_known)[..., np.maximum(first - 1, 0)]
     elapsed = np.where(np.take_along_axis(is_known, before, axis=-1), at - at[before], 0.0)
     is_late = is_known & ~enough & (elapsed > 1) & (elapsed <= LATE_SLOPE_MS / span_ms)
-    np.divide(y - np.take_along_axis(y, before, axis=-1), elapsed, out=slopes, where=is_late)
+    rise = y - np.take_along_axis(y, before, axis=-1)
+    np.divide(rise, elapsed, out=slopes, where=is_late)
     return np.asarray(slopes / span_ms * 1000.0)
 
 

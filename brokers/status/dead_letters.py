@@ -66,18 +66,21 @@ def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
     for vhost in dict.fromkeys(vhosts.tolist()):
         here = np.flatnonzero(vhosts == vhost)
         more = grown[here]
+        vhost_rows = rows[here]
+        depths = total[vhost_rows]
+        is_growing = more > 0
+        growth = more[is_growing]
+        growing_slots = table.slots[vhost_rows[is_growing]]
         by_vhost.append(
             DeadLetters(
                 vhost=vhost,
-                queues=int((total[rows[here]] > 0).sum()),
-                messages=float(total[rows[here]].sum()),
-                known=float(np.nansum(total[rows[here]])),
-                growing=int((more > 0).sum()),
-                grown=float(more[more > 0].sum()),
+                queues=int((depths > 0).sum()),
+                messages=float(depths.sum()),
+                known=float(np.nansum(depths)),
+                growing=int(is_growing.sum()),
+                grown=float(growth.sum()),
                 span_s=span_s,
-                grown_by_slot=dict(
-                    zip(table.slots[rows[here[more > 0]]].tolist(), more[more > 0].tolist(), strict=True)
-                ),
+                grown_by_slot=dict(zip(growing_slots.tolist(), growth.tolist(), strict=True)),
             )
         )
     return tuple(by_vhost)

@@ -99,7 +99,8 @@ class MovingAverage:
         known_ms = now.known_ms - start.known_ms * is_continuous
         is_covered = is_known & (known_ms >= self.window_ms // 2)
         integral = now.integral - start.integral * is_continuous
-        averages: Values = np.round(integral / np.where(is_covered, known_ms, np.nan), _DECIMALS)
+        covered_ms = np.where(is_covered, known_ms, np.nan)
+        averages: Values = np.round(integral / covered_ms, _DECIMALS)
         return averages
 
     def _find_window_start(self) -> _Totals:
@@ -137,7 +138,8 @@ class Aggregate(NamedTuple):
     def select_inputs(self, series: SeriesByObject, slots: Slots) -> Values:
         """Return the samples by input, object and time. A sum has one object."""
         rows = slice(None) if len(slots) == len(series.slots) else np.searchsorted(series.slots, slots)
-        inputs = np.stack([series.values[name][rows] for name in self.inputs])
+        selected = [series.values[name][rows] for name in self.inputs]
+        inputs = np.stack(selected)
         return inputs if self.summed is None else sum_known_objects(inputs)
 
     def combine_inputs(self, inputs: Values) -> Values:

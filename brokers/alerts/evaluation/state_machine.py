@@ -204,5 +204,6 @@ def look_up_values_by_id[T: np.generic](chosen: Slots, slots: Slots, values: NDA
     if len(slots):
         place = np.minimum(np.searchsorted(slots, chosen), len(slots) - 1)
         present = slots[place] == chosen
-        picked[present] = values[place[present]]
+        found = place[present]
+        picked[present] = values[found]
     return picked

@@ -209,4 +209,7 @@ def merge_object_ids(many: Iterable[Slots]) -> Slots:
     # Rules with the same scope share one array.
     some = list({id(slots): slots for slots in many if len(slots)}.values())
     merged = np.sort(np.concatenate([np.empty(0, np.uint32), *some]))
-    return np.concatenate((merged[:1], merged[1:][merged[1:] != merged[:-1]]))
+    later, earlier = merged[1:], merged[:-1]
+    is_new: NDArray[np.bool_] = later != earlier
+    first, others = merged[:1], later[is_new]
+    return np.concatenate((first, others))

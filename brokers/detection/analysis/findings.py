@@ -67,7 +67,8 @@ def build_queue_findings(snapshot: LatestSnapshot, slots: Iterable[int], templat
     table = snapshot.table(Kind.QUEUE)
     rows = np.searchsorted(table.slots, sorted(slots))
     ready = table.get_metric_values("ready")[rows]
-    depths = ready + np.nan_to_num(table.get_metric_values("unacked")[rows])
+    unacked = table.get_metric_values("unacked")[rows]
+    depths = ready + np.nan_to_num(unacked)
     # Among equal faults, the longest queue comes first.
     weights = math.floor(template.weight) + np.log10(1 + np.nan_to_num(ready)) / 20
     findings = {}

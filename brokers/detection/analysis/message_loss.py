@@ -99,16 +99,23 @@ def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Fl
     taken[alone & np.isnan(taken).all(axis=1)] = 0.0
     with np.errstate(invalid="ignore", divide="ignore"):
         # Find when the queue stopped growing. Messages published while it was filling were not lost.
-        stands = np.logical_and.accumulate((depth >= depth[:, -1:] - slack[:, None])[:, ::-1], axis=1)[:, ::-1]
+        lowest = depth[:, -1:] - slack[:, None]
+        is_full = depth >= lowest
+        stands = np.logical_and.accumulate(is_full[:, ::-1], axis=1)[:, ::-1]
         start = np.argmax(stands & ~np.isnan(entered + taken), axis=1)
         each = np.arange(len(rows))
         span_ms = times[-1] - times[start]
-        came, went = entered[:, -1] - entered[each, start], taken[:, -1] - taken[each, start]
+        came = entered[:, -1] - entered[each, start]
+        went = taken[:, -1] - taken[each, start]
+        growth = depth[:, -1] - depth[each, start]
         # Messages that still fit were not lost.
-        missing = came - went - np.maximum(depth[:, -1] - depth[each, start], 0.0)
+        kept = np.maximum(growth, 0.0)
+        missing = came - went - kept
         # Ignore differences that the counters' update cycles could cause in steady traffic.
         sure = np.where(went > 0, (came + went) / 2 * _BEAT_MS / span_ms, 0.0)
-        lost = np.where((went >= 0) & (missing > sure), missing / span_ms * 1000.0, 0.0)
+        is_losing = (went >= 0) & (missing > sure)
+        loss_rate = missing / span_ms * 1000.0
+        lost = np.where(is_losing, loss_rate, 0.0)
         return np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, np.nan))
 
 
@@ -120,7 +127,9 @@ def _estimate_loss_from_rates(snapshot: LatestSnapshot, table: LatestMetrics, ro
     delivered, again = table.get_metric_values("deliver_rate")[rows], table.get_metric_values("redeliver_rate")[rows]
     alone = table.get_metric_values("consumers")[rows] == 0
     taken = np.where(alone, np.nan_to_num(delivered), delivered) - np.nan_to_num(again)
-    lost = np.maximum(table.get_metric_values("publish_rate")[rows] - np.maximum(taken, 0.0), 0.0)
+    published = table.get_metric_values("publish_rate")[rows]
+    surplus = published - np.maximum(taken, 0.0)
+    lost = np.maximum(surplus, 0.0)
     return np.where(_find_growing_queues(snapshot, table, rows), 0.0, lost)
 
 

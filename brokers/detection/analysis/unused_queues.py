@@ -46,7 +46,9 @@ def _find_unused_queues(snapshot: LatestSnapshot, slots: Sequence[int]) -> dict[
         lowest = np.full(len(rows), np.nan)
         for frame in frames:
             depths = get_metric_values_for_objects(frame.table(Kind.QUEUE), table.slots[rows], metric)
-            lowest = np.fmin(lowest, np.where(frame.at_ms >= reliable_ms, depths, np.nan))
+            is_reliable = frame.at_ms >= reliable_ms
+            reliable_depths = np.where(is_reliable, depths, np.nan)
+            lowest = np.fmin(lowest, reliable_depths)
         return lowest
 
     last_minute = [frame for frame in snapshot.recent if 0 < snapshot.at_ms - frame.at_ms <= MINUTE_MS]

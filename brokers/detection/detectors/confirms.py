@@ -132,7 +132,8 @@ def _find_queue(snapshot: LatestSnapshot, queues: Sequence[KnownObject], rate: f
     missing = published - polls.count_outflow(frames, slots) - stored
     expected = rate * (frames[-1].at_ms - frames[0].at_ms) / 1000
     # A busy queue's counters can be several seconds of traffic apart.
-    rows = np.flatnonzero(missing >= np.maximum(published / 4, max(expected / 2, 3))).tolist()
+    least_missing = np.maximum(published / 4, max(expected / 2, 3))
+    rows = np.flatnonzero(missing >= least_missing).tolist()
     matches = [queues[row] for row in rows if get_exit_settings(queues[row]).ttl_s == np.inf]
     return matches[0].name if len(matches) == 1 else ""
 

@@ -140,7 +140,8 @@ class _CollectedQueues:
         previous = before
         for at_ms, values in zip(self._times_ms, (*self._history.values[COLLECTED].T, counts), strict=True):
             if at_ms > self._snapshot.at_ms - self._delay_ms:
-                moved += np.fmax(values - previous, 0)
+                increase: Floats = values - previous
+                moved += np.fmax(increase, 0)
             previous = np.where(np.isnan(values), previous, values)
         return moved
 
@@ -148,7 +149,9 @@ class _CollectedQueues:
         depths = compute_total_messages({name: self._get_current(name) for name in STOCKS})
         previous = _add_archive({name: self._get_previous(name) for name in (*STOCKS, COLLECTED_TOTAL)}, before)
         removed = np.fmax(self._get_previous(COLLECTED) - counts, 0)
-        return np.clip(np.nan_to_num(previous - removed), counts + np.maximum(depths - moved, 0), counts + depths)
+        expected = np.nan_to_num(previous - removed)
+        still_queued = np.maximum(depths - moved, 0)
+        return np.clip(expected, counts + still_queued, counts + depths)
 
     def _compute_growth(self, totals: Floats, before: Floats) -> Floats:
         levels = np.column_stack((_add_archive(self._history.values, before[:, None]), totals))
@@ -184,7 +187,8 @@ class _CollectedQueues:
         previous = include_collected(self._get_previous, "time_lag")
         continued = np.where(previous > 0, previous + (self._snapshot.at_ms - self._last.at_ms) / 1000, np.nan)
         for row in np.flatnonzero(oldest_ms > self._get_previous(_OLDEST_MS)).tolist():
-            continued[row] = np.minimum(continued[row], self._read_oldest_failure_age(row))
+            continued_s: float = continued[row]
+            continued[row] = np.minimum(continued_s, self._read_oldest_failure_age(row))
         archived = np.maximum(self._snapshot.at_ms - oldest_ms, 0) / 1000
         ages: Floats = np.where(np.isnan(oldest_ms), self._get_current("time_lag"), np.fmax(continued, archived))
         return np.round(ages, 1)

@@ -63,7 +63,8 @@ def track_growth(
     silent_s = np.where((now.blind | now.tick.streams)[rows], 0, (now.tick.at_ms - p["worked_ms"][rows]) / 1000)
     # A consumer that is normally prompt may now be too slow to ack once per step.
     consumed = (silent_s < g["step_age"]) | ((pace == 0) & now.attended[rows] & (silent_s < _STEPS * _STEP_S))
-    is_due = (g["steps"] == 0) | (consumed & (g["step_age"] >= np.maximum(_STEP_S, 0.8 * pace)))
+    step_s = np.maximum(_STEP_S, 0.8 * pace)
+    is_due = (g["steps"] == 0) | (consumed & (g["step_age"] >= step_s))
     step = higher & is_due & (level - g["step"] >= np.floor(noise))
     # Unacked messages that accumulate slowly are being held, and say nothing about capacity.
     g["steps"][step & (now.ready[rows] == 0) & (g["step_age"] > 2 * np.maximum(_STEP_S, pace))] = 0
@@ -79,13 +80,17 @@ def track_growth(
     is_surge &= was_calm & (np.maximum(2 * pace, g["peak_gap"]) < _STEP_S) & ~now.tick.streams[rows]
     g["surge"][is_surge & (g["steps"] >= _STEPS) & (g["growing"] == 0)] = 1
     # A slow rise began well before its first step.
-    age_s = g["rise_age"] * (level - g["base"]) / np.maximum(level - g["base"] - noise, 1)
+    rise = level - g["base"]
+    observed_rise = np.maximum(rise - noise, 1)
+    age_s = g["rise_age"] * rise / observed_rise
     is_confirmed = np.where(g["surge"] > 0, higher & (age_s >= _SURGE_S) & (g["step_age"] < 3 * _STEP_S), step)
-    is_confirmed &= (g["steps"] >= _STEPS) & ~is_usual & (silent_s < np.maximum(2 * _STEP_S, 2 * pace))
+    silence_limit_s = np.maximum(2 * _STEP_S, 2 * pace)
+    is_confirmed &= (g["steps"] >= _STEPS) & ~is_usual & (silent_s < silence_limit_s)
     g["growing"][is_confirmed] = 1
     gap = np.maximum(g["peak_gap"], pace)
     shrinks = (g["peak_age"] > np.maximum(12, 2 * gap)) & (level < g["peak"] - 2 * noise)
-    g["growing"][shrinks | (g["peak_age"] > np.maximum(90, 4 * gap))] = 0
+    is_peak_old = g["peak_age"] > np.maximum(90, 4 * gap)
+    g["growing"][shrinks | is_peak_old] = 0
     for name, values in g.items():
         p[name][rows] = values
     return p["growing"] > 0

@@ -114,7 +114,8 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
 
     def is_overdue(pauses: Pauses, seconds: Floats, limit: Floats) -> Flags:
         limit = np.where(is_declared_slow, limit, np.minimum(limit, pauses.longest_s))
-        return seconds >= np.maximum(limit, np.where(is_prompt, GRACE_S, pauses.grace_s))
+        grace_s = np.where(is_prompt, GRACE_S, pauses.grace_s)
+        return seconds >= np.maximum(limit, grace_s)
 
     unread_s = np.where(now.counted | now.restarted, 0, (at_ms - m["told_ms"]) / 1000)
     # A worker shares its prefetch limit between queues, so only a queue that it normally acks promptly is to blame.
@@ -122,7 +123,8 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
         (now.unacked <= p["held"] + now.consumers * ~has_long_jobs) | (schedules & ~has_prompt_work)
     )
     is_optional = hints.has_pattern(WorkPattern.INTERMITTENT) & (now.consumers == 0)
-    pace_s = np.maximum(np.where(p["pattern"] == CODES[WorkPattern.BATCH], away_s, 0), job.usual)
+    batch_s = np.where(p["pattern"] == CODES[WorkPattern.BATCH], away_s, 0)
+    pace_s = np.maximum(batch_s, job.usual)
     backlog = np.where(schedules, now.ready * ~queued, now.level)
     return PaceVerdict(
         may_be_away=away.current < away_limit,
@@ -139,8 +141,10 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
 
 def get_job_seconds(p: dict[str, Floats]) -> Floats:
     """Return how long one consumer normally takes from one ack to the next, or 0 if that is too short to matter."""
-    each = p["busy_sum"] / np.maximum(p["ack_sum"], 1)
-    return np.maximum(p["job.usual"], np.where(each >= SHORTEST_S, each, 0))
+    acks = np.maximum(p["ack_sum"], 1)
+    each = p["busy_sum"] / acks
+    measured_s = np.where(each >= SHORTEST_S, each, 0)
+    return np.maximum(p["job.usual"], measured_s)
 
 
 def get_declared_pauses(hints: WorkHints) -> tuple[Floats, Floats]:
@@ -156,7 +160,9 @@ def _get_away_seconds(p: dict[str, Floats]) -> Floats:
 
 
 def _allow_absence(usual_s: Floats) -> Floats:
-    return np.where(usual_s > 0, usual_s + np.minimum(usual_s / 2, 60 + usual_s / 5) + 15, 0)
+    margin_s = np.minimum(usual_s / 2, 60 + usual_s / 5)
+    allowed_s = usual_s + margin_s + 15
+    return np.where(usual_s > 0, allowed_s, 0)
 
 
 def _allow_job(usual_s: Floats) -> Floats:
@@ -167,7 +173,8 @@ def _apply_hints(p: dict[str, Floats], hints: WorkHints) -> tuple[Floats, Floats
     """Return each queue's expected absence and job duration. An owner's settings replace what was learned."""
     away_s, job_s = _get_away_seconds(p), get_job_seconds(p)
     polled, batch, long_jobs = map(hints.has_pattern, (WorkPattern.POLLED, WorkPattern.BATCH, WorkPattern.LONG_JOBS))
-    away_s = np.maximum(away_s, (polled | (p["polled"] >= 1)) * _POLL_S)
+    is_polled = polled | (p["polled"] >= 1)
+    away_s = np.maximum(away_s, is_polled * _POLL_S)
     if not hints.codes.any():
         return away_s, job_s
     away_s[batch & ((p["away.samples"] < 2) | (p["away.usual"] == 0))] = _ASSUMED_BATCH_S
@@ -234,7 +241,8 @@ def _track_held_messages(
     p["held"] = np.where(overtaken | (has_room & schedules), now.unacked, np.fmin(p["held"], now.unacked))
     only_held: Flags = has_room & (now.unacked <= p["held"])
     rests = only_held & (now.unacked == m["unacked"])
-    p["holding"] = np.clip(p["holding"] + np.where(rests, elapsed, -elapsed), 0, 2 * _HOLDING_S)
+    change_s = np.where(rests, elapsed, -elapsed)
+    p["holding"] = np.clip(p["holding"] + change_s, 0, 2 * _HOLDING_S)
     return only_held
 
 
@@ -253,7 +261,8 @@ def _advance_clocks(
     seconds = np.where(was_pending, elapsed, min(elapsed, 5.0))
     p["away.current"] += absent * seconds
     p["job.current"] += working * seconds
-    p["busy"] += np.where(working & ~now.blind, np.clip(now.consumers, 1, now.unacked) * seconds, 0)
+    busy_s = np.clip(now.consumers, 1, now.unacked) * seconds
+    p["busy"] += np.where(working & ~now.blind, busy_s, 0)
     p["pending_ms"][absent | working] = at_ms
     p["absent_ms"][absent] = at_ms
     p["requeued"][now.counted & (now.again > 0)] = 1
@@ -285,7 +294,9 @@ def _learn_from_progress(
     p["busy_sum"][rows] = kept * p["busy_sum"][rows] + p["busy"][rows]
     p["ack_sum"][rows] = kept * p["ack_sum"][rows] + now.acked[rows]
 
-    since_s = np.where(p["worked_ms"] > 0, np.minimum((at_ms - p["worked_ms"]) / 1000, 3 * reading_s), 0)
+    idle_s = (at_ms - p["worked_ms"]) / 1000
+    idle_s = np.minimum(idle_s, 3 * reading_s)
+    since_s = np.where(p["worked_ms"] > 0, idle_s, 0)
     # An isolated ack among held messages is a task that fell due.
     fell_due = (p["held"] > 0) & (since_s >= 3 * reading_s)
     job.add_steady_time(np.where(progress & ~finished & ~fell_due, since_s, 0))
@@ -294,7 +305,9 @@ def _learn_from_progress(
     present_s = np.where(now.consumers > 0, counted_s, (progress & ~returned & (now.entered > 0)) * reading_s)
     # On a large broker, readings are minutes apart, and a single one may have caught a batch.
     present_s = np.minimum(present_s, _POLL_S)
-    away.add_steady_time(present_s * np.where(now.ready <= np.fmax(2 * m["in_pace"], 0), 1, 0.2))
+    small_backlog = np.fmax(2 * m["in_pace"], 0)
+    weight = np.where(now.ready <= small_backlog, 1, 0.2)
+    away.add_steady_time(present_s * weight)
     p["worked_ms"][progress] = at_ms
     for name in ("away.current", "job.current", "busy", "requeued"):
         p[name][progress] = 0

@@ -49,7 +49,8 @@ class Pauses:
         if not len(rows):
             return outages
         pause, steady, odd = self.current[rows], self.steady[rows], self.odd[rows]
-        mostly_paused = steady < np.maximum(_STEADY_S, pause / 4)
+        least_steady = np.maximum(_STEADY_S, pause / 4)
+        mostly_paused = steady < least_steady
         on_time = _are_similar(pause, odd, 1.2) & _are_similar(pause + steady, odd + self.odd_steady[rows], 1.1)
         repeats = np.where(on_time, self.repeats[rows] + 1, 0)
         is_normal = (
@@ -59,8 +60,10 @@ class Pauses:
             | (repeats >= 2)
         )
         normal = rows[is_normal]
-        self.usual[normal] = np.maximum(pause[is_normal], 0.9 * self.usual[normal])
-        self.usual_steady[normal] = np.maximum(steady[is_normal], 0.9 * self.usual_steady[normal])
+        for usual, latest in ((self.usual, pause), (self.usual_steady, steady)):
+            observed = latest[is_normal]
+            decayed = 0.9 * usual[normal]
+            usual[normal] = np.maximum(observed, decayed)
         self.samples[normal] += 1
         self.odd[rows], self.odd_steady[rows], self.repeats[rows] = np.where(is_normal, 0, pause), steady, repeats
         self.steady[rows] = 0
@@ -70,7 +73,9 @@ class Pauses:
     def add_steady_time(self, seconds: Floats) -> None:
         """Count time without a pause, and forget the pauses of the queues that no longer have any."""
         self.steady[:] += seconds
-        settled = self.steady >= np.maximum(_STEADY_S, np.maximum(self.usual / 4, 3 * self.usual_steady))
+        needed_s = np.maximum(self.usual / 4, 3 * self.usual_steady)
+        needed_s = np.maximum(_STEADY_S, needed_s)
+        settled = self.steady >= needed_s
         self.usual[settled], self.usual_steady[settled], self.samples[settled] = 0, 0, 2
 
 

@@ -235,7 +235,9 @@ def _compute_changes_since_last_poll(m: dict[str, Floats], poll: QueuePoll, span
         np.isnan(figures["stream_lag"]), np.where(np.isnan(m["level"]), 0.0, m["level"]), figures["stream_lag"]
     )
     is_outdated = np.isnan(figures["stream_lag"]) & (consumers > m["consumers"])
-    level = np.where(poll.streams, np.where(is_outdated, 0.0, lag), ready + unacked + held_back)
+    stream_level = np.where(is_outdated, 0.0, lag)
+    queue_level = ready + unacked + held_back
+    level = np.where(poll.streams, stream_level, queue_level)
     has_counters = ~np.isnan(figures["acknowledged"]) & ~np.isnan(figures["delivered"])
     deltas = {name: figures[name] - m[name] for name in COUNTERS}
     # A counter that decreased was reset, so its increase since the last poll is unknown.
@@ -244,7 +246,9 @@ def _compute_changes_since_last_poll(m: dict[str, Floats], poll: QueuePoll, span
     still = (deltas["published"] == 0) & (deltas["delivered"] == 0) & (deltas["acknowledged"] == 0)
     # Unchanged counters are stale if the depth grew, and may be stale if they were read less than one statistics
     # interval ago.
-    counted &= ~(still & (poll.at_ms - m["told_ms"] < np.where(level > m["level"], _STALE_MS, _SHORTEST_BEAT_MS)))
+    stale_for_ms = np.where(level > m["level"], _STALE_MS, _SHORTEST_BEAT_MS)
+    may_be_stale = poll.at_ms - m["told_ms"] < stale_for_ms
+    counted &= ~(still & may_be_stale)
     counted_s = (poll.at_ms - np.where(np.isnan(m["moved_ms"]), m["told_ms"], m["moved_ms"])) / 1000
     waits = (ready > 0) | (unacked > consumers)
     waited = (m["ready"] > 0) | (m["unacked"] > m["consumers"])
@@ -334,9 +338,11 @@ def _track_backlog(m: dict[str, Floats], now: QueueChanges) -> None:
     higher = now.level > m["high"]
     m["since_high"] = np.where(higher, 0, m["since_high"] + now.has_figures)
     m["high"] = np.where(rising & higher, now.level, m["high"])
-    fallen = rising & (now.level <= m["high"] - np.maximum(2 * now.noise, 0.5 * (m["high"] - m["low"])))
+    swing = m["high"] - m["low"]
+    least_fall = np.maximum(2 * now.noise, 0.5 * swing)
+    fallen = rising & (now.level <= m["high"] - least_fall)
     m["fell_ms"] = np.where(fallen | (down & ~rising & (now.level < m["low"])), now.tick.at_ms, m["fell_ms"])
-    _update_peak_values(m, "swing", fallen, m["high"] - m["low"])
+    _update_peak_values(m, "swing", fallen, swing)
     m["low"] = np.where(fallen, now.level, m["low"])
     m["low"] = np.where(~rising & (now.level < m["low"]), now.level, m["low"])
     begins = ~rising & (now.level > m["low"])

@@ -150,10 +150,10 @@ def _find_idle_queues(m: dict[str, Floats], now: QueueChanges) -> Flags:
         np.nan_to_num(m["last_out"]) <= 0.75 * np.nan_to_num(m["out_pace"])
     )
     # Two readings within one statistics interval add one spurious idle poll.
-    needed = np.maximum(2, np.where(get_typical_peak(m, "rest") > 0, 1.5 * get_typical_peak(m, "rest") + 1, 0))
-    rests = (m["quiet"] >= needed) | (
-        (m["quiet"] >= 1) & little & (m["streak"] >= 4) & (get_typical_peak(m, "rest") < 1)
-    )
+    typical_rest = get_typical_peak(m, "rest")
+    needed = np.where(typical_rest > 0, 1.5 * typical_rest + 1, 0)
+    needed = np.maximum(2, needed)
+    rests = (m["quiet"] >= needed) | ((m["quiet"] >= 1) & little & (m["streak"] >= 4) & (typical_rest < 1))
     # An idle queue is assumed to stay idle until its counters are read again.
     stays = (m["state"] == ConsumerState.IDLE) & ((m["quiet"] > 0) | (~now.counted & ~uncounted))
     never = np.all([now.tick.figures.get(name, uncounted * np.nan) == 0 for name in COUNTERS[:2]], axis=0)
@@ -167,7 +167,8 @@ def _find_idle_queues(m: dict[str, Floats], now: QueueChanges) -> Flags:
 def _find_queues_falling_behind(m: dict[str, Floats], now: QueueChanges, before: Floats) -> Flags:
     flows = now.has_figures & ((now.consumers > 0) | (m["fetches"] > 1) | now.tick.streams)
     # Growth in unacked messages alone is more likely a burst than a lack of capacity.
-    rise = (m["high"] - m["low"]) / np.where(now.ready > 0, 1.0, 4.0)
+    damping = np.where(now.ready > 0, 1.0, 4.0)
+    rise = (m["high"] - m["low"]) / damping
     begins = (
         (m["rising"] > 0)
         & (m["ups"] >= 2)
@@ -177,7 +178,9 @@ def _find_queues_falling_behind(m: dict[str, Floats], now: QueueChanges, before:
         & ~(m["in_pace"] <= m["out_pace"])
     )
     falls = now.grew < 0
-    much = -now.grew > np.maximum(2 * now.noise, 0.5 * np.nan_to_num(m["climb"]))
+    climb = np.nan_to_num(m["climb"])
+    large_fall = np.maximum(2 * now.noise, 0.5 * climb)
+    much = -now.grew > large_fall
     ends = (m["downs"] >= 2) | (falls & much) | (m["since_high"] >= 3) | ~(now.waiting | now.tick.streams)
     was_behind = (before == ConsumerState.FALLING_BEHIND) | (before >= ConsumerState.STARVED)
     behind: Flags = flows & (begins | (was_behind & ~ends & (m["rising"] > 0) & (m["ups"] > 0)))

@@ -226,7 +226,9 @@ def estimate_stream_publish_counts(
     columns = watch.columns
     untold = np.isnan(before[0] + before[1])
     since, then = np.where(untold, columns["appended"], before[0]), np.where(untold, columns["held"], before[1])
-    totals = np.where(np.isnan(since), np.fmax(counted, depth), since + np.maximum(depth - then, 0.0))
+    growth = np.maximum(depth - then, 0.0)
+    first_totals = np.fmax(counted, depth)
+    totals = np.where(np.isnan(since), first_totals, since + growth)
     is_known = ~np.isnan(totals + depth)
     columns |= {
         "appended": np.where(is_known, totals, columns["appended"]),

@@ -47,7 +47,9 @@ def count_exits(ledger: Ledger, start: Starts | None = None) -> ExitCounts:
     refused = _count_refusals(ledger, start, span_s)
     requeued = np.clip(returned - refused, 0, compute_increase(ledger.redelivered, start))
     retried = np.where(np.isfinite(ledger.retry_delay_s), refused, 0)
-    is_over_limit = requeued / np.maximum(refused, 1) >= 0.8 * np.maximum(ledger.get_setting("delivery_limit"), 1)
+    delivery_limit = np.maximum(ledger.get_setting("delivery_limit"), 1)
+    requeues_per_refusal = requeued / np.maximum(refused, 1)
+    is_over_limit = requeues_per_refusal >= 0.8 * delivery_limit
     moved = np.minimum(compute_increase(ledger.moved, start), acked)
     republished = np.minimum(compute_increase(ledger.republished, start), acked - moved)
     expired, overflow, other = _split_undelivered(ledger, start, span_s, refused)
@@ -84,7 +86,8 @@ def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:
     count = np.where(is_confirmed, count, removed)
     # Since 4.0, a message can keep that flag on its way through a retry queue. Little's law gives that queue's flow.
     depth = ledger.select_since(ledger.retrying, start).sum(axis=0) / (len(totals) - start)
-    cycled = np.rint(depth * span_s / np.maximum(ledger.retry_delay_s, 0.1))
+    delay_s = np.maximum(ledger.retry_delay_s, 0.1)
+    cycled = np.rint(depth * span_s / delay_s)
     count = np.where((2 * cycled >= returned) & ledger.is_sustained(ledger.returned, start), returned, count)
     error = np.maximum(
         2 * _measure_noise(ledger, ledger.returned, start),
@@ -98,7 +101,10 @@ def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:
         4, 0.65 * (len(together) - start)
     )
     is_plain &= removed > 2 * _measure_noise(ledger, ledger.removed, start)
-    return np.maximum(np.where(count > error, count, 0), np.where(is_plain, np.minimum(removed, returned), 0))
+    significant = np.where(count > error, count, 0)
+    matched = np.minimum(removed, returned)
+    plain = np.where(is_plain, matched, 0)
+    return np.maximum(significant, plain)
 
 
 def _split_undelivered(ledger: Ledger, start: Starts, span_s: Floats, refused: Floats) -> tuple[Floats, Floats, Floats]:

@@ -103,7 +103,9 @@ def _count_trusted(frames: Sequence[Snapshot], slots: polls.Slots, merged_ms: in
     """Return how much of each queue's last depth can't be a node's old statistics, which appear by `merged_ms`."""
     depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames])
     # A backlog that fell and came back may have been consumed since its lowest reading.
-    rebound = np.fmax.reduce(np.fmin(np.fmax.accumulate(depths), depths[-1]) - depths)
+    peaks = np.fmax.accumulate(depths)
+    regained = np.fmin(peaks, depths[-1]) - depths
+    rebound = np.fmax.reduce(regained)
     standing = np.where(rebound > depths[-1] / 10, 0, np.fmin.reduce(depths))
     merged = sum(frame.at_ms < merged_ms for frame in frames)
     growth = depths[-1] - np.fmax.reduce(depths[: merged + 1])

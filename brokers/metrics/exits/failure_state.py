@@ -62,7 +62,8 @@ def classify_failures(ledger: Ledger, before: Floats, own_read_s: Floats) -> tup
     failed = counts.failed + counts.retried
     failed += counts.requeued * (state == FailureState.REDELIVERY_LOOP)
     failed += counts.expired * (state == FailureState.EXPIRING)
-    ratio = np.round(is_worked * failed / np.maximum(failed + counts.acked, 1), 3)
+    attempts = np.maximum(failed + counts.acked, 1)
+    ratio = np.round(is_worked * failed / attempts, 3)
     # Missing counters are no evidence of a recovery, so a state lasts as long as its evidence is in the ledger.
     has_evidence = (before > 0) & (ledger.delivered[-1] + ledger.removed[-1] > 0)
     return np.where(ledger.is_known, state, np.where(has_evidence, before, np.nan)), np.where(
@@ -72,17 +73,18 @@ def classify_failures(ledger: Ledger, before: Floats, own_read_s: Floats) -> tup
 
 def _find_failing(ledger: Ledger, counts: ExitCounts, was_failing: Flags, own_read_s: Floats) -> Flags:
     start, failed = counts.start, counts.failed
-    total = np.maximum(
-        failed + counts.acked, compute_increase(ledger.delivered - ledger.redelivered, start) - counts.retried
-    )
+    first_deliveries = compute_increase(ledger.delivered - ledger.redelivered, start)
+    total = np.maximum(failed + counts.acked, first_deliveries - counts.retried)
     # When Warren moves messages to an error queue, it acks and republishes them just as a library does.
-    by_consumers = failed - counts.moved * (own_read_s > ledger.times_s[start])
+    was_read_by_warren = own_read_s > ledger.times_s[start]
+    by_consumers = failed - counts.moved * was_read_by_warren
     all_fail = (counts.acked == 0) & (by_consumers >= np.maximum(3, 0.75 * total))
     begins = (is_significant(by_consumers, total) | all_fail) & ledger.is_sustained(
         ledger.returned + ledger.moved, start
     )
     # Late statistics can hide rejections in the sampling error, but only acks show that the failures have ended.
-    at_most = np.maximum(failed, compute_increase(ledger.returned - ledger.redelivered, start) - counts.retried)
+    not_redelivered = compute_increase(ledger.returned - ledger.redelivered, start)
+    at_most = np.maximum(failed, not_redelivered - counts.retried)
     failing: Flags = begins | (was_failing & (at_most > 0) & (at_most >= _STILL_FAILED * total))
     return failing
 
@@ -124,7 +126,10 @@ def _find_constant_retries(ledger: Ledger, counts: ExitCounts) -> Flags:
         return np.zeros(len(depth), dtype=np.bool_)
     spans_s = np.diff(ledger.times_s)[:, None]
     arrivals = np.rint(np.diff(ledger.published, axis=0) / spans_s * np.median(spans_s))
-    found &= np.median(abs(np.diff(arrivals, axis=0)), axis=0) >= np.maximum(2, np.sqrt(arrivals.mean(axis=0)) / 2)
+    changes = abs(np.diff(arrivals, axis=0))
+    noise = np.sqrt(arrivals.mean(axis=0)) / 2
+    least_change = np.maximum(2, noise)
+    found &= np.median(changes, axis=0) >= least_change
     return found
 
 
@@ -140,7 +145,8 @@ def _flag_redeliveries(ledger: Ledger) -> Flags:
 def _find_loops(ledger: Ledger, was_looping: Flags, own_read_s: Floats) -> Flags:
     start, flags = find_loop_start(ledger), _flag_redeliveries(ledger)
     counts = count_exits(ledger, start)
-    share = counts.requeued / np.maximum(counts.requeued + counts.acked + counts.failed + counts.retried, 1)
+    attempts = counts.requeued + counts.acked + counts.failed + counts.retried
+    share = counts.requeued / np.maximum(attempts, 1)
     returns = ledger.select_since(np.diff(ledger.returned, axis=0), start) > 0
     steps = compute_increase(np.cumsum(flags, axis=0, dtype=np.float64), start)
     # A crashing consumer is often restarted after ever longer pauses.
@@ -149,7 +155,9 @@ def _find_loops(ledger: Ledger, was_looping: Flags, own_read_s: Floats) -> Flags
     is_blocked = counts.acked <= 0.1 * counts.requeued
     is_current = silent_s <= np.maximum(_LOOP_S, 1.5 * active_s * is_blocked)
     is_constant = (returns.sum(axis=0) >= 0.8 * (len(returns) - start)) & (counts.requeued >= 10)
-    laps = np.minimum(ledger.returned[-1], ledger.redelivered[-1]) / np.maximum(ledger.unacked.max(axis=0), 1)
+    redeliveries = np.minimum(ledger.returned[-1], ledger.redelivered[-1])
+    most_unacked = np.maximum(ledger.unacked.max(axis=0), 1)
+    laps = redeliveries / most_unacked
     # A looping message never leaves, so the queue is never empty.
     is_empty = ledger.select_since(ledger.total, start + 1, 1.0) == 0
     begins = (share >= _REQUEUED) & (steps >= _LOOP_STEPS) & (laps >= _LAPS) & (is_blocked | is_constant)

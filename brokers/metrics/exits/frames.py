@@ -67,7 +67,9 @@ def count_increase(frames: Sequence[Snapshot], slots: Slots, counter: str) -> Fl
     last = np.full(len(slots), np.nan)
     for frame in frames:
         values = read_queues(frame, slots, counter)
-        increase += np.nan_to_num(np.where(values < last, values, values - last))
+        was_reset = values < last
+        step = np.where(was_reset, values, values - last)
+        increase += np.nan_to_num(step)
         last = np.where(np.isnan(values), last, values)
     return increase
 
@@ -87,7 +89,8 @@ def measure_broker_count(frames: Sequence[Snapshot], counter: str, start_ms: int
         return np.nan, np.nan
     times_ms = np.array([frame.at_ms for frame in known])
     # A total restarts when its source changes.
-    steps = np.maximum(np.diff([frame.table(Kind.BROKER).value(0, counter) for frame in known]), 0)
+    totals = [frame.table(Kind.BROKER).value(0, counter) for frame in known]
+    steps = np.maximum(np.diff(totals), 0)
     if counter in OUTFLOWS:
         steps -= [count_increase(pair, pair[1].table(Kind.QUEUE).slots, counter).sum() for pair in pairwise(known)]
     is_since = times_ms[1:] > start_ms

@@ -237,7 +237,8 @@ def _read_linked_queues(
             totals = republished if routes.get_settings(target).detail.waits else moved
             totals[:, columns[slot]] += published[:, index]
         for index, (slot, _) in enumerate(retries, len(own)):
-            retrying[:, columns[slot]] += np.fmax(series["total"][:, index], 0)
+            depth = series["total"][:, index]
+            retrying[:, columns[slot]] += np.fmax(depth, 0)
     return moved, republished, retrying
 
 

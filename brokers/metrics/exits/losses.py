@@ -105,7 +105,8 @@ def _read_counter(readings: Sequence[Reading], name: str) -> Floats | None:
     if np.isnan(values[-_MIN_READINGS:]).all():
         return None
     steps = np.zeros(len(values))
-    steps[known[1:]] = np.maximum(np.diff(values[known]), 0)
+    changes = np.diff(values[known])
+    steps[known[1:]] = np.maximum(changes, 0)
     return np.cumsum(steps)
 
 
@@ -166,7 +167,9 @@ def _match_count(found: Shortfalls, possible: Flags, count: float) -> Flags:
     """Return a mask of the queues without whose shortfall the broker's count doesn't add up."""
     # A shortfall that exceeds the whole count has another cause.
     own = found.totals[-1] * possible * (found.is_certain | (found.totals[-1] <= 2 * count))
-    doubt = np.where(found.is_certain, np.minimum(found.error, own / 10), 0) + found.noise * (own > 0)
+    error = np.minimum(found.error, own / 10)
+    noise = found.noise * (own > 0)
+    doubt = np.where(found.is_certain, error, 0) + noise
     # Any shortfall can be one message behind the count. That message must not be blamed on another queue.
     doubt = np.maximum(doubt, own > 0)
     rest = count - (own.sum() - own)

@@ -84,7 +84,9 @@ def estimate_nack_rates(snapshot: LatestSnapshot) -> Floats:
         return np.zeros(len(vhosts.slots))
     bounds = np.fmin([rejectable.get(vhost.name, 0.0) for vhost in vhosts.objects], not_confirmed)
     if total := np.nansum(bounds):
-        bounds = np.where(bounds == 0, 0, bounds * np.minimum(missing / total, 1))
+        share = np.minimum(missing / total, 1)
+        scaled = bounds * share
+        bounds = np.where(bounds == 0, 0, scaled)
     # Without access to a vhost, the length limits of its queues are unknown.
     is_hidden = [msgspec.json.decode(vhost.detail, type=VhostDetail).readable is False for vhost in vhosts.objects]
     return np.where(np.array(is_hidden, np.bool_) & (not_confirmed != 0), np.nan, bounds)

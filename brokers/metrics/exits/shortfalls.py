@@ -94,7 +94,8 @@ def _keep_lasting_rises(balance: Floats) -> Floats:
 def _bound_error(ledger: Ledger, beat_s: float) -> Floats:
     """Return the traffic of two statistics intervals, at the highest rate near either end of the period."""
     spans_s = np.diff(ledger.times_s)
-    traffic = np.maximum(ledger.published, np.maximum(ledger.acked, ledger.delivered - ledger.redelivered))
+    outflow = np.maximum(ledger.acked, ledger.delivered - ledger.redelivered)
+    traffic = np.maximum(ledger.published, outflow)
     rates = np.maximum(np.diff(traffic, axis=0), np.diff(ledger.acked, axis=0)) / spans_s[:, None]
     near = math.ceil(beat_s / np.median(spans_s)) + 2
     error: Floats = 2 * beat_s * np.maximum(rates[:near].max(axis=0), rates[-near:].max(axis=0))
@@ -110,7 +111,10 @@ def _count_overdue_messages(ledger: Ledger) -> Floats:
     for column in np.flatnonzero(is_unread & np.isfinite(ttl_s)).tolist():
         waited = np.cumsum(ledger.ready[:, column] * np.diff(times_s, prepend=times_s[0])) / ttl_s[column]
         overdue = np.floor(np.interp(times_s - ttl_s[column], times_s, waited))
-        falls = np.cumsum(np.maximum(np.diff(ledger.removed[:, column], prepend=ledger.removed[0, column]), 0))
+        removed = ledger.removed[:, column]
+        steps = np.diff(removed, prepend=removed[0])
+        removals = np.maximum(steps, 0)
+        falls = np.cumsum(removals)
         totals[:, column] = np.maximum(overdue, falls * (ledger.published[-1, column] == 0))
     return totals
 
@@ -162,7 +166,9 @@ def _match_limit(ledger: Ledger, reason: Reason, totals: Floats) -> tuple[Flags,
     if reason is Reason.MAXLEN:
         steps = np.diff(totals, axis=0)
         # Each message that overflows is replaced by a new one, unlike in a purge.
-        is_replaced = (steps * (ledger.ready[1:] < ledger.ready[:-1] - steps / 2)).sum(axis=0) < totals[-1] / 2
+        drained_level = ledger.ready[:-1] - steps / 2
+        is_drained = ledger.ready[1:] < drained_level
+        is_replaced = (steps * is_drained).sum(axis=0) < totals[-1] / 2
         drops = is_active & may_overflow & (ledger.get_setting("rejects_when_full") == 0)
         return drops, is_observed & is_replaced & np.where(has_ttl, is_full, is_flooded)
     has_own_ttl = _is_steady(totals) & ~may_overflow

@@ -163,7 +163,9 @@ class ArrivalHistory:
         from_high = _subtract_with_wraparound(counts, self._counts[rows[high], columns])
         came = from_low - from_high
         share = np.divide(from_low - behind, came, out=np.ones(len(columns)), where=came > 0)
-        entry_ms = times[low] + np.clip(share, 0.0, 1.0) * (times[high] - times[low])
+        span_ms = times[high] - times[low]
+        offset_ms = np.clip(share, 0.0, 1.0) * span_ms
+        entry_ms = times[low] + offset_ms
         return np.where(older, times[0], entry_ms), older
 
     def _drop_redundant_checkpoints(self, now_ms: int) -> None:

@@ -71,7 +71,8 @@ def correct_extrapolated_counts(
         return
     since_ms = np.where(restated, since_ms, float(at_ms))
     for place, (moment, guessed_net, gross) in enumerate(recent):
-        share = np.clip((moment - since_ms) / np.maximum(at_ms - since_ms, 1.0), 0.0, 1.0)
+        span_ms = np.maximum(at_ms - since_ms, 1.0)
+        share = np.clip((moment - since_ms) / span_ms, 0.0, 1.0)
         right = restated & (moment > since_ms)
         recent[place] = (moment, np.where(right, net_then + share * (net - net_then), guessed_net), gross)
 

@@ -72,7 +72,8 @@ class QueueFlow:
         newer = (state.depth_is_newer > 0) | uncounted
         gone = np.where(newer, state.published.rate, state.acked.rate) * (BEAT_MS / 2)
         depth = np.where(newer, state.reported_depth, self.depth)
-        return np.where(depth > 0, np.maximum(depth - gone, 1.0), 0.0)
+        remaining = np.maximum(depth - gone, 1.0)
+        return np.where(depth > 0, remaining, 0.0)
 
     @property
     def backlog_bounds(self) -> tuple[Floats, Floats]:
@@ -88,13 +89,13 @@ class QueueFlow:
         unread = self.at_ms - state.published.read_ms
         late = np.where(state.depth_is_newer > 0, np.maximum(into, out), out) * (0.0 if self.live else SAMPLED_MS)
         # Since the last reading, a rate may have changed as much as it did before.
-        changed = np.maximum(
-            np.abs(state.published.rate - state.published.previous_rate),
-            np.abs(state.acked.rate - state.acked.previous_rate),
-        )
+        inflow_change = np.abs(state.published.rate - state.published.previous_rate)
+        outflow_change = np.abs(state.acked.rate - state.acked.previous_rate)
+        changed = np.maximum(inflow_change, outflow_change)
         late = late + changed * np.clip(unread - BEAT_MS, 0.0, compute_extrapolation_limit_ms(state.published.span_ms))
         least, most = np.minimum(least, behind - late), np.maximum(most, behind + late)
-        return np.maximum(np.minimum(least, behind), 0.0), np.maximum(most, behind)
+        least = np.minimum(least, behind)
+        return np.maximum(least, 0.0), np.maximum(most, behind)
 
     def reset_estimates(self, where: NDArray[np.bool_]) -> None:
         """Discard the inflow and outflow estimates of the queues selected by the mask `where`."""
@@ -159,7 +160,9 @@ def update_flow_estimates(flow: QueueFlow, reading: QueueCounters) -> FlowUpdate
 
     fresh = np.isnan(state.surplus) & has_depth
     # The timing of traffic during extrapolation is unknown, so bound how far the net count may have deviated.
-    swing = np.maximum(gross - gross_then - np.abs(net - net_then), 0.0) / 2.0
+    net_change = np.abs(net - net_then)
+    balanced = gross - gross_then - net_change
+    swing = np.maximum(balanced, 0.0) / 2.0
     between = (
         np.where(restated, np.minimum(net, net_then) - swing, np.inf),
         np.where(restated, np.maximum(net, net_then) + swing, -np.inf),

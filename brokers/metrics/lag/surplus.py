@@ -108,15 +108,17 @@ def estimate_flow_from_depth(
     rose = np.nan_to_num(reading.total - depth_before)
     came_in, went = state.published.total - totals_before[0], state.acked.total - totals_before[1]
     # Either fewer entered or more left: assume half of each.
-    short = 0.5 * np.clip(came_in - went - rose, 0.0, np.maximum(came_in, 0.0))
+    missing = came_in - went - rose
+    short = 0.5 * np.clip(missing, 0.0, np.maximum(came_in, 0.0))
     fed = where & _find_queues_with_acks_but_no_publishes(state, reading, depth_before)
-    estimated = np.where(where, state.extra + np.maximum(rose - came_in, 0.0) - short, state.extra)
+    uncounted = np.maximum(rose - came_in, 0.0)
+    extra = state.extra + uncounted - short
+    estimated = np.where(where, extra, state.extra)
     state.extra = np.where(fed, state.extra + (reading.total - net - state.surplus), estimated)
     state.surplus = np.where(where, reading.total - net, state.surplus)
     state.depth_is_newer = np.where(where & ~fed, 1.0, state.depth_is_newer)
-    track_unacked_after_purge(
-        state, reading, before_ms, depth_before, np.where(where, np.maximum(came_in - went - rose, 0.0), 0.0)
-    )
+    purged = np.maximum(missing, 0.0)
+    track_unacked_after_purge(state, reading, before_ms, depth_before, np.where(where, purged, 0.0))
 
 
 def _estimate_mismatch_between_depth_and_counters(
@@ -126,13 +128,16 @@ def _estimate_mismatch_between_depth_and_counters(
         recent, reading, state.published_minus_acked, state.published_plus_acked
     )
     # The net count doesn't move in a straight line between readings. If nothing flowed, the depth is exact.
-    chance = np.sqrt(flowed) + np.where(flowed > 0, 0.5, 0.0)
+    rounding = np.where(flowed > 0, 0.5, 0.0)
+    chance = np.sqrt(flowed) + rounding
     leaked = (state.moved_down > 2.0 + chance) & (state.moved_up < 1.0)
     strays = chance + np.maximum(flowed - (highest - lowest), 0.0) / 2.0
-    below, above = (
-        np.where(leaked, strays, np.maximum(strays, chance + further))
-        for further in (lowest - between[0], between[1] - highest)
-    )
+
+    def compute_margin(further: Floats) -> Floats:
+        widened = np.maximum(strays, chance + further)
+        return np.where(leaked, strays, widened)
+
+    below, above = compute_margin(lowest - between[0]), compute_margin(between[1] - highest)
     return _DepthMismatchRange(reading.total - highest, reading.total - lowest, chance, below, above, flowed, leaked)
 
 
@@ -141,11 +146,11 @@ def _compute_depth_correction(
 ) -> _DepthCorrection:
     least, most, chance = evidence.least, evidence.most, evidence.chance
     surplus, low, high = state.surplus, state.low, state.high
-    from_, to = np.maximum(low, least - chance), np.minimum(high, most + chance)
+    lower, upper = least - chance, most + chance
+    from_, to = np.maximum(low, lower), np.minimum(high, upper)
     agrees = from_ <= to
-    off = np.where(
-        high < least - chance, high - (least - chance), np.where(low > most + chance, low - (most + chance), 0.0)
-    )
+    too_high = np.where(low > upper, low - upper, 0.0)
+    off = np.where(high < lower, high - lower, too_high)
     doubt = np.sign(off)
     # The management API's counters may be older than the depth, so a higher depth may just not be counted yet.
     waits = (off < 0) & (state.published.total > 0) & (not reading.live)
@@ -153,11 +158,15 @@ def _compute_depth_correction(
     is_large = np.abs(off) > np.where(off > 0, evidence.below, evidence.above) - chance
     moves = ~agrees & ((is_large & ~waits) | (doubt == state.doubt))
     # The further off the old surplus was, the closer to the middle the new one is placed.
-    into = np.clip(np.where(off > 0, surplus - most, least - surplus), 0.0, (most - least) / 2.0)
-    nearest = np.rint(np.where(off > 0, most - into, least + into))
+    distance = np.where(off > 0, surplus - most, least - surplus)
+    into = np.clip(distance, 0.0, (most - least) / 2.0)
+    placed = np.where(off > 0, most - into, least + into)
+    nearest = np.rint(placed)
     middle = np.rint((least + most) / 2.0)
     refined = np.clip(surplus, np.ceil(from_), np.maximum(np.floor(to), np.ceil(from_)))
-    target = np.where(agrees, np.where(state.readings == 1, middle, refined), np.where(moves, nearest, surplus))
+    if_agreed = np.where(state.readings == 1, middle, refined)
+    if_disagreed = np.where(moves, nearest, surplus)
+    target = np.where(agrees, if_agreed, if_disagreed)
     # Only the depth shows what entered these queues, and it is half a statistics interval old on average.
     fed = _find_queues_with_acks_but_no_publishes(state, reading, depth)
     target = np.where(fed, middle, target)
@@ -220,8 +229,9 @@ def _apply_depth_correction(
     state.surplus = state.surplus + moved
     up, down = np.maximum(moved, 0.0), np.maximum(-moved, 0.0)
     # A correction soon after an opposite one comes from timing, not from messages, and cancels the earlier one.
-    back_down = np.floor(np.minimum(np.minimum(down, state.moved_up), evidence.flowed))
-    back_up = np.floor(np.minimum(np.minimum(up, state.moved_down), evidence.flowed))
+    opposed_down, opposed_up = np.minimum(down, state.moved_up), np.minimum(up, state.moved_down)
+    back_down = np.floor(np.minimum(opposed_down, evidence.flowed))
+    back_up = np.floor(np.minimum(opposed_up, evidence.flowed))
     state.moved_up = (state.moved_up - back_down) * _FADES + np.where(moves, up - back_up, 0.0)
     state.moved_down = (state.moved_down - back_up) * _FADES + np.where(moves | decision.leaks, down - back_down, 0.0)
     # If the surplus only rose to keep the depth at zero, the messages may have been there all along.

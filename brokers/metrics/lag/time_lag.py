@@ -92,7 +92,8 @@ def compute_lag(
         behind = np.where(is_stream, offsets, behind)
     if reading.live:
         # If the counters only suggest that the queue may be empty, trust its recently reported depth.
-        most = np.minimum(np.nan_to_num(reading.total), np.floor(flow.backlog_bounds[1]))
+        reported, upper_bound = np.nan_to_num(reading.total), np.floor(flow.backlog_bounds[1])
+        most = np.minimum(reported, upper_bound)
         behind = np.where((behind < 0.5) & (most >= 1) & ~is_stream, most, behind)
     # Empty queues have no oldest message to look up.
     has_head = ~(behind < 0.5) | is_stream
@@ -109,12 +110,11 @@ def compute_lag(
     # No message can predate the last time that the queue was empty, whatever the counters say.
     emptied = np.isfinite(state.empty_ms)
     at_least = (older | (entry_ms < state.since_ms - reading.every_ms)) & ~emptied & (state.born == 0)
-    entry_ms = np.where(at_least, np.maximum(state.since_ms, float(arrivals.times_ms[0])), entry_ms)
-    entry_ms = np.where(emptied, np.maximum(entry_ms, state.empty_ms - reading.every_ms), entry_ms)
-    entry_ms = np.where(state.born > 0, np.maximum(entry_ms, state.since_ms), entry_ms)
+    entry_ms = _clamp_to_known_history(ages, reading, entry_ms, at_least, emptied)
     with_consumers = (state.acked.total < state.held_until) & (reading.total > 0)
     perhaps = ~with_consumers & (state.acked.total < state.held_perhaps) & (reading.total > 0)
-    entry_ms = np.where(with_consumers, np.fmin(entry_ms, state.held_ms), entry_ms)
+    oldest_held_ms = np.fmin(entry_ms, state.held_ms)
+    entry_ms = np.where(with_consumers, oldest_held_ms, entry_ms)
     state.head_ms = np.where(behind < 0.5, np.nan, entry_ms)
     lag = np.maximum(reading.at_ms - entry_ms, 0.0) / 1000.0
     about = ~with_consumers & _find_queues_with_uncertain_lag(
@@ -149,6 +149,20 @@ def compute_lag(
     return Lag(lag, np.where(overtaken, float(LagSource.AT_LEAST), source))
 
 
+def _clamp_to_known_history(
+    ages: LagModel, reading: QueueCounters, entry_ms: Floats, at_least: NDArray[np.bool_], emptied: NDArray[np.bool_]
+) -> Floats:
+    """Move arrival times up to when each queue was first seen, last empty or declared."""
+    state = ages.flow.state
+    history_start_ms = np.maximum(state.since_ms, float(ages.arrivals.times_ms[0]))
+    entry_ms = np.where(at_least, history_start_ms, entry_ms)
+    last_empty_ms = state.empty_ms - reading.every_ms
+    after_empty_ms = np.maximum(entry_ms, last_empty_ms)
+    entry_ms = np.where(emptied, after_empty_ms, entry_ms)
+    after_creation_ms = np.maximum(entry_ms, state.since_ms)
+    return np.where(state.born > 0, after_creation_ms, entry_ms)
+
+
 def _find_queues_with_uncertain_lag(
     ages: LagModel,
     reading: QueueCounters,
@@ -171,11 +185,14 @@ def _find_queues_with_uncertain_lag(
     where = np.flatnonzero((most - least > 1.0) & ~flows & has_head)
     # A report made at an unknown point in the statistics interval is assumed to be from its middle.
     allowed = BEAT_MS + 0.05 * (at_ms - entry_ms[where])
-    allowed -= np.where(late_ms[where] > 0, BEAT_MS / 2 if ages.flow.live else SAMPLED_MS, 0.0)
+    is_late = late_ms[where] > 0
+    allowed -= np.where(is_late, BEAT_MS / 2 if ages.flow.live else SAMPLED_MS, 0.0)
     for bound in (least[where], most[where]):
         bound_ms, older = ages.arrivals.estimate_arrival_times(counts[where], np.maximum(bound, 1.0) - 0.5, where)
         bound_ms = np.where(~older, bound_ms - late_ms[where], bound_ms)
-        bound_ms = np.where(emptied[where], np.maximum(bound_ms, state.empty_ms[where] - reading.every_ms), bound_ms)
+        last_empty_ms = state.empty_ms[where] - reading.every_ms
+        after_empty_ms = np.maximum(bound_ms, last_empty_ms)
+        bound_ms = np.where(emptied[where], after_empty_ms, bound_ms)
         bound_ms = np.where(bound < 0.5, float(at_ms), bound_ms)
         uncertain[where] |= np.abs(bound_ms - entry_ms[where]) > allowed
     return uncertain

@@ -163,9 +163,11 @@ class _SampleAccumulator:
 
     def add(self, places: NDArray[np.intp], later: MetricSamples) -> None:
         targets = to_slice_if_contiguous(places)
-        self._last[targets] = np.where(np.isnan(later.last), self._last[targets], later.last)
-        self._low[targets] = np.fmin(self._low[targets], later.low)
-        self._high[targets] = np.fmax(self._high[targets], later.high)
+        last, low, high = self._last[targets], self._low[targets], self._high[targets]
+        is_missing = np.isnan(later.last)
+        self._last[targets] = np.where(is_missing, last, later.last)
+        self._low[targets] = np.fmin(low, later.low)
+        self._high[targets] = np.fmax(high, later.high)
         self._total[targets] += later.total
         self._weight[targets] += later.weight
 

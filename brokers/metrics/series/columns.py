@@ -276,7 +276,8 @@ def _decode_selected_rows(
         return _decode_deltas(column, data, samples, numbers)
     needed = sorted({number // PAGE_ROWS for number in numbers})
     pages = _decompress_pcodec_pages(column, data, samples, needed, _count_varying_rows(column))
-    return np.array([pages[number // PAGE_ROWS][number % PAGE_ROWS] for number in numbers])
+    rows = [pages[number // PAGE_ROWS][number % PAGE_ROWS] for number in numbers]
+    return np.array(rows)
 
 
 def _decode_deltas(

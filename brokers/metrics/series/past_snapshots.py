@@ -37,8 +37,10 @@ def _reconstruct_snapshots(
     if len(polls) == 0:
         return [None] * len(moments)
     place = np.searchsorted(polls.times_ms, moments, side="right") - 1
-    age_ms = moments - polls.times_ms[np.maximum(place, 0)]
-    lasts_ms = np.maximum(polls.cadences_ms * GAP_CADENCES, polls.resolution_ms * 2)[np.maximum(place, 0)]
+    row = np.maximum(place, 0)
+    age_ms = moments - polls.times_ms[row]
+    gaps_ms = np.maximum(polls.cadences_ms * GAP_CADENCES, polls.resolution_ms * 2)
+    lasts_ms = gaps_ms[row]
     is_known = (place >= 0) & (age_ms <= lasts_ms)
     needed = np.unique(place[is_known])
     slots: dict[int, list[np.ndarray]] = {index: [] for index in needed.tolist()}

@@ -61,7 +61,9 @@ def find_baseline_sample_indexes(times_ms: NDArray[np.int64]) -> NDArray[np.intp
     The earlier sample is the most recent one that is at least 9 seconds older. If there is none, index 0 is used.
     """
     back = np.searchsorted(times_ms, times_ms - MIN_RATE_SPAN_MS, side="right") - 1
-    return np.clip(back, 0, np.maximum(np.arange(len(times_ms)) - 1, 0))
+    previous = np.arange(len(times_ms)) - 1
+    latest = np.maximum(previous, 0)
+    return np.clip(back, 0, latest)
 
 
 def count_gaps_before_each_sample(times_ms: NDArray[np.int64], gap_ms: float | Floats) -> NDArray[np.int64]:

@@ -154,7 +154,8 @@ def build_counter_samples(polls: SampleTimes, counter: Floats, presence: Floats)
     began_ms = polls.times_ms[np.searchsorted(same, same)]
     away_ms = np.maximum.accumulate(np.where(presence > 0, began_ms, polls.times_ms + 1), axis=1)
     late_ms = np.concatenate((gap_ms[:1], gap_ms)) if len(gap_ms) else np.zeros(1)
-    limit_ms: Floats = np.maximum(late_ms, np.minimum(HOLDS_LONGEST_MS, polls.times_ms - away_ms))
+    held_ms = np.minimum(HOLDS_LONGEST_MS, polls.times_ms - away_ms)
+    limit_ms: Floats = np.maximum(late_ms, held_ms)
     grown, over_ms = compute_counter_increases(polls.times_ms, counter, limit_ms)
     return MetricSamples(counter, rate, rate, grown, over_ms)
 
@@ -352,5 +353,6 @@ class MetricSum:
         """Return a mask of the objects that are too new to have a rate."""
         absent = np.cumsum(np.maximum(1.0 - part, 0.0), axis=1)
         since = np.searchsorted(self.ticks.times_ms, self.ticks.times_ms - HOLDS_MS)
-        before = np.where(since > 0, absent[:, np.maximum(since - 1, 0)], 0.0)
+        previous = np.maximum(since - 1, 0)
+        before = np.where(since > 0, absent[:, previous], 0.0)
         return absent - before > 0

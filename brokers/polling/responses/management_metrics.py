@@ -78,7 +78,8 @@ def count_messages_neither_ready_nor_unacked(
 ) -> NDArray[np.float64]:
     """Return the number of messages in each queue that are neither ready nor unacknowledged."""
     with np.errstate(over="ignore"):  # only impossible values overflow
-        return np.maximum(messages - ready - unacked, 0.0)
+        others = messages - ready - unacked
+        return np.maximum(others, 0.0)
 
 
 def extract_exchange_metrics(exchanges: list[Exchange] | None, *, counted: bool) -> ObjectMetrics | None:

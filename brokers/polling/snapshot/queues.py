@@ -251,7 +251,8 @@ def _compute_max_across_nodes(
         for slot, value in zip(labels.resolve_slots(Kind.QUEUE, raw).tolist(), values.tolist(), strict=True):
             at = int(np.searchsorted(slots, slot))
             if at < len(slots) and slots[at] == slot:
-                most[at] = np.fmax(most[at], value)
+                so_far: float = most[at]
+                most[at] = np.fmax(so_far, value)
     return most
 
 

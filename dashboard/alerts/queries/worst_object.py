@@ -123,7 +123,10 @@ def _measure_known_time_ms(times_ms: NDArray[np.int64], values: NDArray[np.float
     spans = np.diff(times_ms, append=end_ms)
     known = np.isfinite(values)
     # The time until a late poll counts in full, like on the chart.
-    lasts = np.where(np.append(known[1:], False), np.maximum(spans, np.median(spans)), np.median(spans))
+    typical = np.median(spans)
+    is_next_known = np.append(known[1:], False)
+    until_next = np.maximum(spans, typical)
+    lasts = np.where(is_next_known, until_next, typical)
     return float(min(lasts[known].sum(), spans.sum()))
 
 
@@ -155,5 +158,6 @@ def _downsample_series_by_maximum(
     """Downsample a series by keeping the highest value in each interval. Empty intervals become NaN."""
     step = max(1, (end_ms - start_ms) // _POINTS)
     highest = np.full(_POINTS + 1, np.nan)
-    np.fmax.at(highest, np.minimum((times_ms - start_ms) // step, _POINTS), values)
+    intervals = (times_ms - start_ms) // step
+    np.fmax.at(highest, np.minimum(intervals, _POINTS), values)
     return start_ms + np.arange(_POINTS + 1) * step, highest

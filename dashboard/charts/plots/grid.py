@@ -55,7 +55,8 @@ def align_to_grid(times_ms: NDArray[np.int64], at_ms: NDArray[np.int64], step_ms
     if not len(steps):
         return GridAlignment(index, index, np.zeros(len(at_ms), dtype=np.bool_))
     here = np.maximum(index, 0)
-    following = np.minimum(here + (at_ms != steps[here]), len(steps) - 1)
+    is_between: NDArray[np.bool_] = at_ms != steps[here]
+    following = np.minimum(here + is_between, len(steps) - 1)
     # Don't carry the newest sample forward: later values are not known yet.
     return GridAlignment(here, following, (index >= 0) & (at_ms <= steps[-1]))
 

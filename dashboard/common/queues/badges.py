@@ -178,9 +178,9 @@ def compute_urgency_sort_keys(rows: QueueRows) -> Floats:
             _flag_lagging_queues(rows) * (rank == get_state_rank(State.OK)),
         ]
     )
-    weight: Floats = np.maximum(
-        by_rank[rank.astype(np.intp)] * ~is_expected, concern * rows.get_boolean_column("fresh")
-    )
+    state_weight = by_rank[rank.astype(np.intp)] * ~is_expected
+    concern_weight = concern * rows.get_boolean_column("fresh")
+    weight: Floats = np.maximum(state_weight, concern_weight)
     return weight * len(by_rank) + rank
 
 

@@ -82,5 +82,7 @@ def _resample_to_15_minutes(times_ms: NDArray[np.int64], values: Floats, last: i
     steps = np.full((len(values), POINTS), np.nan)
     for place, column in zip((times_ms // STEP_MS - last + POINTS - 1).tolist(), values.T, strict=True):
         if 0 <= place < POINTS:
-            steps[:, place] = np.where(np.isnan(column), steps[:, place], column)
+            earlier: Floats = steps[:, place]
+            is_missing = np.isnan(column)
+            steps[:, place] = np.where(is_missing, earlier, column)
     return steps

@@ -107,7 +107,8 @@ def add_unread_messages(snapshot: Snapshot, listed: Mapping[int, float], reading
     table = snapshot.table(Kind.QUEUE)
     lag = table.column("stream_lag").copy()
     for row, messages in known:
-        lag[row] = np.fmax(lag[row], messages)
+        reported: float = lag[row]
+        lag[row] = np.fmax(reported, messages)
     queues = Table(table.slots, {**table.columns, "stream_lag": lag})
     return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
 
