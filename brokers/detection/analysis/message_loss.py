@@ -8,6 +8,7 @@ from collections.abc import Mapping
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import maximum
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -109,7 +110,7 @@ def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Fl
         went = taken[:, -1] - taken[each, start]
         growth = depth[:, -1] - depth[each, start]
         # Messages that still fit were not lost.
-        kept = np.maximum(growth, 0.0)
+        kept = maximum(growth, 0.0)
         missing = came - went - kept
         # Ignore differences that the counters' update cycles could cause in steady traffic.
         sure = np.where(went > 0, (came + went) / 2 * _BEAT_MS / span_ms, 0.0)
@@ -128,8 +129,8 @@ def _estimate_loss_from_rates(snapshot: LatestSnapshot, table: LatestMetrics, ro
     alone = table.get_metric_values("consumers")[rows] == 0
     taken = np.where(alone, np.nan_to_num(delivered), delivered) - np.nan_to_num(again)
     published = table.get_metric_values("publish_rate")[rows]
-    surplus = published - np.maximum(taken, 0.0)
-    lost = np.maximum(surplus, 0.0)
+    surplus = published - maximum(taken, 0.0)
+    lost = maximum(surplus, 0.0)
     return np.where(_find_growing_queues(snapshot, table, rows), 0.0, lost)
 
 

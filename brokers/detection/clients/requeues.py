@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import fmax, maximum
 from brokers.core.clock import MINUTE_MS
 
 METRICS: Final = ("unacked", "ready", "consumers", "redelivered")
@@ -52,9 +53,9 @@ def find_requeue(times_ms: NDArray[np.int64], values: dict[str, NDArray[np.float
     known = ~np.isnan(values["unacked"])
     times = times_ms[known]
     unacked, ready, consumers, redelivered = (_fill_forward(values[name])[known] for name in METRICS)
-    holders = np.fmax(consumers[:-1], 1)
+    holders = fmax(consumers[:-1], 1)
     per_consumer = unacked[:-1] / holders
-    share = RETURNED_SHARE * np.maximum(per_consumer, 1)
+    share = RETURNED_SHARE * maximum(per_consumer, 1)
     is_redelivered = np.diff(redelivered) >= share
     is_released = (np.diff(unacked) <= -share) & ((np.diff(ready) >= share) | (np.diff(consumers) < 0))
     for last in np.flatnonzero((is_redelivered | is_released) & (times[1:] > after_ms)).tolist():

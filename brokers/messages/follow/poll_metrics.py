@@ -10,6 +10,7 @@ from typing import Final
 import numpy as np
 from django.db.models import Exists, OuterRef
 
+from brokers.core.arrays import fmax, maximum
 from brokers.core.clock import MINUTE_MS
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.errors import ArchiveUnreadableError, MessageGoneError
@@ -111,7 +112,7 @@ class _CollectedQueues:
         columns = {
             COLLECTED: counts,
             COLLECTED_TOTAL: totals,
-            COLLECTED_GROWTH: np.where(is_catching_up, np.fmax(growth, self._get_previous(COLLECTED_GROWTH)), growth),
+            COLLECTED_GROWTH: np.where(is_catching_up, fmax(growth, self._get_previous(COLLECTED_GROWTH)), growth),
             COLLECTED_AGE: self._compute_ages(oldest_ms),
             ARCHIVED_BEFORE: before,
             _OLDEST_MS: oldest_ms,
@@ -141,16 +142,16 @@ class _CollectedQueues:
         for at_ms, values in zip(self._times_ms, (*self._history.values[COLLECTED].T, counts), strict=True):
             if at_ms > self._snapshot.at_ms - self._delay_ms:
                 increase: Floats = values - previous
-                moved += np.fmax(increase, 0)
+                moved += fmax(increase, 0)
             previous = np.where(np.isnan(values), previous, values)
         return moved
 
     def _estimate_totals(self, counts: Floats, before: Floats, moved: Floats) -> Floats:
         depths = compute_total_messages({name: self._get_current(name) for name in STOCKS})
         previous = _add_archive({name: self._get_previous(name) for name in (*STOCKS, COLLECTED_TOTAL)}, before)
-        removed = np.fmax(self._get_previous(COLLECTED) - counts, 0)
+        removed = fmax(self._get_previous(COLLECTED) - counts, 0)
         expected = np.nan_to_num(previous - removed)
-        still_queued = np.maximum(depths - moved, 0)
+        still_queued = maximum(depths - moved, 0)
         return np.clip(expected, counts + still_queued, counts + depths)
 
     def _compute_growth(self, totals: Floats, before: Floats) -> Floats:
@@ -189,8 +190,8 @@ class _CollectedQueues:
         for row in np.flatnonzero(oldest_ms > self._get_previous(_OLDEST_MS)).tolist():
             continued_s: float = continued[row]
             continued[row] = np.minimum(continued_s, self._read_oldest_failure_age(row))
-        archived = np.maximum(self._snapshot.at_ms - oldest_ms, 0) / 1000
-        ages: Floats = np.where(np.isnan(oldest_ms), self._get_current("time_lag"), np.fmax(continued, archived))
+        archived = maximum(self._snapshot.at_ms - oldest_ms, 0) / 1000
+        ages: Floats = np.where(np.isnan(oldest_ms), self._get_current("time_lag"), fmax(continued, archived))
         return np.round(ages, 1)
 
 

@@ -2,6 +2,7 @@
 
 import numpy as np
 
+from brokers.core.arrays import maximum
 from brokers.metrics.consumer_states.queue_trends import Flags, Floats, QueueChanges
 
 GROWTH_COLUMNS = (
@@ -50,24 +51,24 @@ def track_growth(
     g["burst"][burst] *= 0.995
     burst &= g["peak"] - g["base"] > g["burst"]
     g["burst"][burst], g["burst_rate"][burst] = (g["peak"] - g["base"])[burst], g["step_rate"][burst]
-    reset = drained | (g["peak_age"] > np.maximum(_FORGET_S, 3 * pace))
+    reset = drained | (g["peak_age"] > maximum(_FORGET_S, 3 * pace))
     for name in ("base", "peak", "step"):
         g[name][reset] = level[reset]
     for name in ("steps", "peak_age", "peak_gap", "growing", "surge"):
         g[name][reset] = 0
 
     higher = level > g["peak"]
-    g["peak_gap"][higher] = np.maximum(g["peak_age"], 0.95 * g["peak_gap"])[higher]
+    g["peak_gap"][higher] = maximum(g["peak_age"], 0.95 * g["peak_gap"])[higher]
     g["peak"][higher], g["peak_age"][higher] = level[higher], 0
     # Growth while nothing is consumed is a different problem.
     silent_s = np.where((now.blind | now.tick.streams)[rows], 0, (now.tick.at_ms - p["worked_ms"][rows]) / 1000)
     # A consumer that is normally prompt may now be too slow to ack once per step.
     consumed = (silent_s < g["step_age"]) | ((pace == 0) & now.attended[rows] & (silent_s < _STEPS * _STEP_S))
-    step_s = np.maximum(_STEP_S, 0.8 * pace)
+    step_s = maximum(_STEP_S, 0.8 * pace)
     is_due = (g["steps"] == 0) | (consumed & (g["step_age"] >= step_s))
     step = higher & is_due & (level - g["step"] >= np.floor(noise))
     # Unacked messages that accumulate slowly are being held, and say nothing about capacity.
-    g["steps"][step & (now.ready[rows] == 0) & (g["step_age"] > 2 * np.maximum(_STEP_S, pace))] = 0
+    g["steps"][step & (now.ready[rows] == 0) & (g["step_age"] > 2 * maximum(_STEP_S, pace))] = 0
     g["rise_age"] = np.where(g["steps"] > 0, g["rise_age"] + elapsed_s, 0)
     g["steps"][step] += 1
     g["step"][step], g["step_age"][step], g["step_rate"][step] = level[step], 0, rate[step]
@@ -77,19 +78,19 @@ def track_growth(
     is_surge = (g["step_rate"] > 1.5 * g["base_rate"]) & (trends["out_pace"][rows] >= 0.7 * g["base_rate"])
     was_calm = (now.tick.at_ms - trends["begun_ms"][rows]) / 1000 > g["rise_age"] + _STEP_S
     # Long jobs and periodic publishers take minutes for four steps anyway.
-    is_surge &= was_calm & (np.maximum(2 * pace, g["peak_gap"]) < _STEP_S) & ~now.tick.streams[rows]
+    is_surge &= was_calm & (maximum(2 * pace, g["peak_gap"]) < _STEP_S) & ~now.tick.streams[rows]
     g["surge"][is_surge & (g["steps"] >= _STEPS) & (g["growing"] == 0)] = 1
     # A slow rise began well before its first step.
     rise = level - g["base"]
-    observed_rise = np.maximum(rise - noise, 1)
+    observed_rise = maximum(rise - noise, 1)
     age_s = g["rise_age"] * rise / observed_rise
     is_confirmed = np.where(g["surge"] > 0, higher & (age_s >= _SURGE_S) & (g["step_age"] < 3 * _STEP_S), step)
-    silence_limit_s = np.maximum(2 * _STEP_S, 2 * pace)
+    silence_limit_s = maximum(2 * _STEP_S, 2 * pace)
     is_confirmed &= (g["steps"] >= _STEPS) & ~is_usual & (silent_s < silence_limit_s)
     g["growing"][is_confirmed] = 1
-    gap = np.maximum(g["peak_gap"], pace)
-    shrinks = (g["peak_age"] > np.maximum(12, 2 * gap)) & (level < g["peak"] - 2 * noise)
-    is_peak_old = g["peak_age"] > np.maximum(90, 4 * gap)
+    gap = maximum(g["peak_gap"], pace)
+    shrinks = (g["peak_age"] > maximum(12, 2 * gap)) & (level < g["peak"] - 2 * noise)
+    is_peak_old = g["peak_age"] > maximum(90, 4 * gap)
     g["growing"][shrinks | is_peak_old] = 0
     for name, values in g.items():
         p[name][rows] = values

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from brokers.core.arrays import fmax, fmin, maximum, minimum
 from brokers.metrics.consumer_states.backlog_growth import GROWTH_COLUMNS, track_growth
 from brokers.metrics.consumer_states.pauses import GRACE_S, PAUSE_FIELDS, SHORTEST_S, Pauses, get_pauses
 from brokers.metrics.consumer_states.queue_trends import Flags, Floats, QueueChanges, Slots
@@ -71,7 +72,7 @@ def keep_missing_queues(before: Table | None, now: Table, at_ms: int) -> Table:
     """Add the slow paces of queues that this poll lacks, for example because their node is restarting."""
     if before is None or np.array_equal(before.slots, now.slots):
         return now
-    pace_s = np.maximum(before.column("away.usual"), before.column("job.usual"))
+    pace_s = maximum(before.column("away.usual"), before.column("job.usual"))
     is_recent = at_ms - before.column("pending_ms") < 1000 * (3600 + 2 * pace_s)
     kept = (pace_s >= LONG_JOB_S) & is_recent & ~np.isin(before.slots, now.slots)
     if not kept.any():
@@ -98,7 +99,7 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
     absent = (now.consumers == 0) & ((now.unacked == 0) | _has_subscribers(p)) & (now.ready > 0)
     working = now.has_figures & ~absent & (now.ready + now.unacked > 0) & ~only_held
     # Progress shows only when the counters are read.
-    reading_s = np.fmax(m["apart_ms"] / 1000, elapsed)
+    reading_s = fmax(m["apart_ms"] / 1000, elapsed)
     _advance_clocks(p, now, progress, absent, working, elapsed, reading_s)
     # On a large broker, most polls read only the depths.
     if progress.any() or now.consumers_told.any():
@@ -113,9 +114,9 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
     is_prompt = hints.has_pattern(WorkPattern.SUBSCRIBED) | (hints.interval_s > 0)
 
     def is_overdue(pauses: Pauses, seconds: Floats, limit: Floats) -> Flags:
-        limit = np.where(is_declared_slow, limit, np.minimum(limit, pauses.longest_s))
+        limit = np.where(is_declared_slow, limit, minimum(limit, pauses.longest_s))
         grace_s = np.where(is_prompt, GRACE_S, pauses.grace_s)
-        return seconds >= np.maximum(limit, grace_s)
+        return seconds >= maximum(limit, grace_s)
 
     unread_s = np.where(now.counted | now.restarted, 0, (at_ms - m["told_ms"]) / 1000)
     # A worker shares its prefetch limit between queues, so only a queue that it normally acks promptly is to blame.
@@ -124,7 +125,7 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
     )
     is_optional = hints.has_pattern(WorkPattern.INTERMITTENT) & (now.consumers == 0)
     batch_s = np.where(p["pattern"] == CODES[WorkPattern.BATCH], away_s, 0)
-    pace_s = np.maximum(batch_s, job.usual)
+    pace_s = maximum(batch_s, job.usual)
     backlog = np.where(schedules, now.ready * ~queued, now.level)
     return PaceVerdict(
         may_be_away=away.current < away_limit,
@@ -141,10 +142,10 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
 
 def get_job_seconds(p: dict[str, Floats]) -> Floats:
     """Return how long one consumer normally takes from one ack to the next, or 0 if that is too short to matter."""
-    acks = np.maximum(p["ack_sum"], 1)
+    acks = maximum(p["ack_sum"], 1)
     each = p["busy_sum"] / acks
     measured_s = np.where(each >= SHORTEST_S, each, 0)
-    return np.maximum(p["job.usual"], measured_s)
+    return maximum(p["job.usual"], measured_s)
 
 
 def get_declared_pauses(hints: WorkHints) -> tuple[Floats, Floats]:
@@ -155,12 +156,12 @@ def get_declared_pauses(hints: WorkHints) -> tuple[Floats, Floats]:
 
 def _get_away_seconds(p: dict[str, Floats]) -> Floats:
     # If messages are rare, they wait for only a part of a batch's cycle.
-    cycle = np.minimum(p["cycle"] - p["away.usual_steady"], 4 * p["away.usual"])
-    return np.where(p["pattern"] == CODES[WorkPattern.BATCH], np.maximum(p["away.usual"], cycle), p["away.usual"])
+    cycle = minimum(p["cycle"] - p["away.usual_steady"], 4 * p["away.usual"])
+    return np.where(p["pattern"] == CODES[WorkPattern.BATCH], maximum(p["away.usual"], cycle), p["away.usual"])
 
 
 def _allow_absence(usual_s: Floats) -> Floats:
-    margin_s = np.minimum(usual_s / 2, 60 + usual_s / 5)
+    margin_s = minimum(usual_s / 2, 60 + usual_s / 5)
     allowed_s = usual_s + margin_s + 15
     return np.where(usual_s > 0, allowed_s, 0)
 
@@ -174,7 +175,7 @@ def _apply_hints(p: dict[str, Floats], hints: WorkHints) -> tuple[Floats, Floats
     away_s, job_s = _get_away_seconds(p), get_job_seconds(p)
     polled, batch, long_jobs = map(hints.has_pattern, (WorkPattern.POLLED, WorkPattern.BATCH, WorkPattern.LONG_JOBS))
     is_polled = polled | (p["polled"] >= 1)
-    away_s = np.maximum(away_s, is_polled * _POLL_S)
+    away_s = maximum(away_s, is_polled * _POLL_S)
     if not hints.codes.any():
         return away_s, job_s
     away_s[batch & ((p["away.samples"] < 2) | (p["away.usual"] == 0))] = _ASSUMED_BATCH_S
@@ -238,7 +239,7 @@ def _track_held_messages(
     p["passes"] += passed
     # With long jobs, the unacked messages are only waiting for their turn.
     overtaken = passed & (p["passes"] >= 3) & ((now.grew == 0) & (now.entered > 0))
-    p["held"] = np.where(overtaken | (has_room & schedules), now.unacked, np.fmin(p["held"], now.unacked))
+    p["held"] = np.where(overtaken | (has_room & schedules), now.unacked, fmin(p["held"], now.unacked))
     only_held: Flags = has_room & (now.unacked <= p["held"])
     rests = only_held & (now.unacked == m["unacked"])
     change_s = np.where(rests, elapsed, -elapsed)
@@ -279,7 +280,7 @@ def _learn_from_progress(
     at_ms, away, job = now.tick.at_ms, get_pauses(p, "away"), get_pauses(p, "job")
     # The wait for a late counter reading is not a pause.
     unread_s = np.where(now.counted, (at_ms - m["told_ms"]) / 1000, 0)
-    shortest = np.maximum(SHORTEST_S + 2, 1.5 * np.fmax(reading_s, unread_s))
+    shortest = maximum(SHORTEST_S + 2, 1.5 * fmax(reading_s, unread_s))
     returned, finished = progress & (away.current > shortest), progress & (job.current > shortest)
     if returned.any():
         missed = away.learn(returned, _allow_absence(_get_away_seconds(p)))
@@ -290,22 +291,22 @@ def _learn_from_progress(
     if finished.any():
         hung |= job.learn(finished & ~hung, _allow_job(get_job_seconds(p)))
     rows = np.flatnonzero(progress & ~hung & (now.acked > 0))
-    kept = 0.5 ** (now.acked[rows] / (2 * np.fmax(now.consumers[rows], 1)))
+    kept = 0.5 ** (now.acked[rows] / (2 * fmax(now.consumers[rows], 1)))
     p["busy_sum"][rows] = kept * p["busy_sum"][rows] + p["busy"][rows]
     p["ack_sum"][rows] = kept * p["ack_sum"][rows] + now.acked[rows]
 
     idle_s = (at_ms - p["worked_ms"]) / 1000
-    idle_s = np.minimum(idle_s, 3 * reading_s)
+    idle_s = minimum(idle_s, 3 * reading_s)
     since_s = np.where(p["worked_ms"] > 0, idle_s, 0)
     # An isolated ack among held messages is a task that fell due.
     fell_due = (p["held"] > 0) & (since_s >= 3 * reading_s)
     job.add_steady_time(np.where(progress & ~finished & ~fell_due, since_s, 0))
     # A batch job leaves once the queue is empty. A client that stays is much better evidence of a service.
-    counted_s = now.consumers_told * np.fmin((at_ms - m["consumers_ms"]) / 1000, reading_s)
+    counted_s = now.consumers_told * fmin((at_ms - m["consumers_ms"]) / 1000, reading_s)
     present_s = np.where(now.consumers > 0, counted_s, (progress & ~returned & (now.entered > 0)) * reading_s)
     # On a large broker, readings are minutes apart, and a single one may have caught a batch.
-    present_s = np.minimum(present_s, _POLL_S)
-    small_backlog = np.fmax(2 * m["in_pace"], 0)
+    present_s = minimum(present_s, _POLL_S)
+    small_backlog = fmax(2 * m["in_pace"], 0)
     weight = np.where(now.ready <= small_backlog, 1, 0.2)
     away.add_steady_time(present_s * weight)
     p["worked_ms"][progress] = at_ms
@@ -332,4 +333,4 @@ def _name_patterns(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges
     pattern[get_job_seconds(p) >= LONG_JOB_S] = CODES[WorkPattern.LONG_JOBS]
     pattern[p["polled"] >= 1] = CODES[WorkPattern.POLLED]
     pattern[p["holding"] >= _HOLDING_S] = CODES[WorkPattern.SCHEDULED]
-    pattern[p["away.usual"] >= np.maximum(_BATCH_S, p["away.usual_steady"])] = CODES[WorkPattern.BATCH]
+    pattern[p["away.usual"] >= maximum(_BATCH_S, p["away.usual_steady"])] = CODES[WorkPattern.BATCH]

@@ -4,6 +4,7 @@ from dataclasses import dataclass, fields
 
 import numpy as np
 
+from brokers.core.arrays import maximum
 from brokers.metrics.consumer_states.queue_trends import Flags, Floats
 
 # A shorter pause can't be told from RabbitMQ's reporting delay.
@@ -49,7 +50,7 @@ class Pauses:
         if not len(rows):
             return outages
         pause, steady, odd = self.current[rows], self.steady[rows], self.odd[rows]
-        least_steady = np.maximum(_STEADY_S, pause / 4)
+        least_steady = maximum(_STEADY_S, pause / 4)
         mostly_paused = steady < least_steady
         on_time = _are_similar(pause, odd, 1.2) & _are_similar(pause + steady, odd + self.odd_steady[rows], 1.1)
         repeats = np.where(on_time, self.repeats[rows] + 1, 0)
@@ -63,7 +64,7 @@ class Pauses:
         for usual, latest in ((self.usual, pause), (self.usual_steady, steady)):
             observed = latest[is_normal]
             decayed = 0.9 * usual[normal]
-            usual[normal] = np.maximum(observed, decayed)
+            usual[normal] = maximum(observed, decayed)
         self.samples[normal] += 1
         self.odd[rows], self.odd_steady[rows], self.repeats[rows] = np.where(is_normal, 0, pause), steady, repeats
         self.steady[rows] = 0
@@ -73,8 +74,8 @@ class Pauses:
     def add_steady_time(self, seconds: Floats) -> None:
         """Count time without a pause, and forget the pauses of the queues that no longer have any."""
         self.steady[:] += seconds
-        needed_s = np.maximum(self.usual / 4, 3 * self.usual_steady)
-        needed_s = np.maximum(_STEADY_S, needed_s)
+        needed_s = maximum(self.usual / 4, 3 * self.usual_steady)
+        needed_s = maximum(_STEADY_S, needed_s)
         settled = self.steady >= needed_s
         self.usual[settled], self.usual_steady[settled], self.samples[settled] = 0, 0, 2
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import maximum, minimum
 from brokers.metrics.consumer_states.work_hints import WorkHints
 from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.series.codec import Table
@@ -285,13 +286,13 @@ def _track_outflow(m: dict[str, Floats], now: QueueChanges) -> None:
     calls = now.counted & (first > 0) & (now.acked == 0)
     automatic = calls & (now.unacked == 0) & (m["unacked"] == 0)
     paced = np.where(np.isnan(now.in_before), np.inf, now.in_before * now.counted_s)
-    gone = np.minimum(now.entered, paced) - (now.level - m["told_level"])
+    gone = minimum(now.entered, paced) - (now.level - m["told_level"])
     rejected = calls & (gone > 0.5 * first) & (now.again <= first)
     # After a pause, an unchanged depth is more likely stale than the result of balanced traffic.
     rejected &= ~((m["silent"] > 0) & (now.level == m["told_level"]) & (now.level > 0))
     moved = now.counted & ((now.acked > 0) | automatic | rejected)
     silent = now.counted & ~moved
-    left = np.where(now.acked > 0, now.acked, np.where(moved, np.maximum(first, 0), 0))
+    left = np.where(now.acked > 0, now.acked, np.where(moved, maximum(first, 0), 0))
     counts = silent & now.waiting & (now.attended | (now.consumers == 0))
     m["silent"] = np.where(moved | (silent & ~counts), 0, m["silent"] + counts)
     # A consumer that just subscribed is not responsible for the earlier pause.
@@ -339,7 +340,7 @@ def _track_backlog(m: dict[str, Floats], now: QueueChanges) -> None:
     m["since_high"] = np.where(higher, 0, m["since_high"] + now.has_figures)
     m["high"] = np.where(rising & higher, now.level, m["high"])
     swing = m["high"] - m["low"]
-    least_fall = np.maximum(2 * now.noise, 0.5 * swing)
+    least_fall = maximum(2 * now.noise, 0.5 * swing)
     fallen = rising & (now.level <= m["high"] - least_fall)
     m["fell_ms"] = np.where(fallen | (down & ~rising & (now.level < m["low"])), now.tick.at_ms, m["fell_ms"])
     _update_peak_values(m, "swing", fallen, swing)
@@ -403,13 +404,13 @@ def get_typical_peak(m: Mapping[str, Floats], name: str) -> Floats:
     - `rest`: the number of consecutive polls in which the queue was empty and idle.
     - `swing`: how far the backlog rose before it fell again.
     """
-    return np.maximum(m[f"{name}_second"], m[f"{name}_before"])
+    return maximum(m[f"{name}_second"], m[f"{name}_before"])
 
 
 def _update_peak_values(m: dict[str, Floats], name: str, where: Flags, values: Floats) -> None:
     first, second = m[name], m[f"{name}_second"]
-    m[f"{name}_second"] = np.where(where, np.maximum(second, np.minimum(first, values)), second)
-    m[name] = np.where(where, np.maximum(first, values), first)
+    m[f"{name}_second"] = np.where(where, maximum(second, minimum(first, values)), second)
+    m[name] = np.where(where, maximum(first, values), first)
 
 
 def _update_moving_average(average: Floats, value: Floats, where: Flags) -> Floats:

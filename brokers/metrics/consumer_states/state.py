@@ -12,6 +12,7 @@ from enum import IntEnum
 
 import numpy as np
 
+from brokers.core.arrays import fmax, maximum, minimum
 from brokers.metrics.consumer_states.pace import PaceVerdict, keep_missing_queues, select_pace_columns, update_paces
 from brokers.metrics.consumer_states.queue_trends import (
     COUNTERS,
@@ -133,7 +134,7 @@ def _classify_queues_without_consumers(m: dict[str, Floats], now: QueueChanges, 
     # Half the backlog is gone, through a new consumer or through expiry. The next counter reading will show which.
     emptied = alone & (now.level <= m["most"] / 2) & (m["most"] - now.level >= FEW)
     m["emptied_ms"] = np.where(emptied, at_ms, m["emptied_ms"])
-    m["most"] = np.where(alone & ~emptied, np.fmax(m["most"], now.level), now.level)
+    m["most"] = np.where(alone & ~emptied, fmax(m["most"], now.level), now.level)
     open_ = (at_ms - m["emptied_ms"] <= SEEN_MS) & ~(now.counted | (m["told_ms"] > m["emptied_ms"]))
     named = np.where(open_, np.nan, float(ConsumerState.STOPPED))
     if poll.undefined is not None:
@@ -152,7 +153,7 @@ def _find_idle_queues(m: dict[str, Floats], now: QueueChanges) -> Flags:
     # Two readings within one statistics interval add one spurious idle poll.
     typical_rest = get_typical_peak(m, "rest")
     needed = np.where(typical_rest > 0, 1.5 * typical_rest + 1, 0)
-    needed = np.maximum(2, needed)
+    needed = maximum(2, needed)
     rests = (m["quiet"] >= needed) | ((m["quiet"] >= 1) & little & (m["streak"] >= 4) & (typical_rest < 1))
     # An idle queue is assumed to stay idle until its counters are read again.
     stays = (m["state"] == ConsumerState.IDLE) & ((m["quiet"] > 0) | (~now.counted & ~uncounted))
@@ -179,13 +180,13 @@ def _find_queues_falling_behind(m: dict[str, Floats], now: QueueChanges, before:
     )
     falls = now.grew < 0
     climb = np.nan_to_num(m["climb"])
-    large_fall = np.maximum(2 * now.noise, 0.5 * climb)
+    large_fall = maximum(2 * now.noise, 0.5 * climb)
     much = -now.grew > large_fall
     ends = (m["downs"] >= 2) | (falls & much) | (m["since_high"] >= 3) | ~(now.waiting | now.tick.streams)
     was_behind = (before == ConsumerState.FALLING_BEHIND) | (before >= ConsumerState.STARVED)
     behind: Flags = flows & (begins | (was_behind & ~ends & (m["rising"] > 0) & (m["ups"] > 0)))
     # If the outflow is not counted, require the depth to have grown continuously for a while.
-    grows_ms = now.tick.at_ms - np.fmax(m["begun_ms"], m["fell_ms"])
+    grows_ms = now.tick.at_ms - fmax(m["begun_ms"], m["fell_ms"])
     only = (grows_ms >= GROWS_MS) & (now.tick.at_ms - m["rose_ms"] <= SEEN_MS) & (now.consumers > 0) & (now.ready > 0)
     return np.where(now.blind, only, behind)
 
@@ -193,7 +194,7 @@ def _find_queues_falling_behind(m: dict[str, Floats], now: QueueChanges, before:
 def _find_prefetch_limited_queues(m: dict[str, Floats], now: QueueChanges, before: Floats) -> Flags:
     each = now.unacked / now.consumers
     held_s = now.unacked / m["rate"]
-    calm_s = now.unacked / np.maximum(m["rate"], m["out_pace"])
+    calm_s = now.unacked / maximum(m["rate"], m["out_pace"])
     few = each <= 2
     short = np.where(few, held_s <= ROUND_TRIP_S, (held_s <= SHORT_S) & (each <= FEW) & (now.grew >= 0))
     # A small random backlog clears quickly with any prefetch count.
@@ -210,7 +211,7 @@ def _find_stalled_queues(m: dict[str, Floats], now: QueueChanges, before: Floats
     span_s = now.span_s
     entered = np.nan_to_num(now.in_before) * span_s
     # Use the current inflow if it is lower. Zero is ignored, because a channel may not have reported yet.
-    entered = np.where(now.counted & (now.entered > 0), np.minimum(entered, now.entered), entered)
+    entered = np.where(now.counted & (now.entered > 0), minimum(entered, now.entered), entered)
     left = np.nan_to_num(m["out_pace"]) * span_s
     # The depth independently confirms that nothing left. This requires more than one reading of the inflow.
     stands = (m["streak"] >= 2) & (left >= 3) & (now.grew >= entered - 0.5 * left)

@@ -105,7 +105,9 @@ def discard_incomplete_publish_counters(snapshot: Snapshot, directory: ObjectInd
         came = find_queues_with_incomplete_publish_counters(
             tracker.watch, _extract_consumer_metrics(snapshot, directory), before >= MissedTraffic.LEAVING, entered
         )
-        codes = np.where(before >= MissedTraffic.LEAVING, float(MissedTraffic.LEAVING), 0.0) + np.where(came, 1.0, 0.0)
+        leaving = np.where(before >= MissedTraffic.LEAVING, float(MissedTraffic.LEAVING), 0.0)
+        entering = np.where(came, 1.0, 0.0)
+        codes = leaving + entering
         if codes.any():
             snapshot = _discard_incomplete_vhost_and_exchange_counters(tracker, snapshot, directory, codes)
     return _discard_incomplete_queue_counters(snapshot, table, codes)

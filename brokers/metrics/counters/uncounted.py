@@ -14,6 +14,7 @@ from enum import IntFlag
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import fmax, maximum
 from brokers.metrics.series.current import build_reorder_function
 
 Floats = NDArray[np.float64]
@@ -226,8 +227,8 @@ def estimate_stream_publish_counts(
     columns = watch.columns
     untold = np.isnan(before[0] + before[1])
     since, then = np.where(untold, columns["appended"], before[0]), np.where(untold, columns["held"], before[1])
-    growth = np.maximum(depth - then, 0.0)
-    first_totals = np.fmax(counted, depth)
+    growth = maximum(depth - then, 0.0)
+    first_totals = fmax(counted, depth)
     totals = np.where(np.isnan(since), first_totals, since + growth)
     is_known = ~np.isnan(totals + depth)
     columns |= {

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from brokers.core.arrays import maximum, minimum
 from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.exits.ledger import Ledger, Starts, compute_increase, pick
 
@@ -40,18 +41,18 @@ class ExitCounts:
 def count_exits(ledger: Ledger, start: Starts | None = None) -> ExitCounts:
     """Count the outcomes since `start`, or else in each queue's default period."""
     if start is None:
-        undelivered = np.maximum(ledger.removed - ledger.returned, 0)
+        undelivered = maximum(ledger.removed - ledger.returned, 0)
         start = ledger.find_start(SPAN_S, ledger.delivered + undelivered, _MIN_DELIVERIES)
     span_s = ledger.times_s[-1] - ledger.times_s[start]
-    acked, returned = compute_increase(ledger.acked, start), np.maximum(compute_increase(ledger.returned, start), 0)
+    acked, returned = compute_increase(ledger.acked, start), maximum(compute_increase(ledger.returned, start), 0)
     refused = _count_refusals(ledger, start, span_s)
     requeued = np.clip(returned - refused, 0, compute_increase(ledger.redelivered, start))
     retried = np.where(np.isfinite(ledger.retry_delay_s), refused, 0)
-    delivery_limit = np.maximum(ledger.get_setting("delivery_limit"), 1)
-    requeues_per_refusal = requeued / np.maximum(refused, 1)
+    delivery_limit = maximum(ledger.get_setting("delivery_limit"), 1)
+    requeues_per_refusal = requeued / maximum(refused, 1)
     is_over_limit = requeues_per_refusal >= 0.8 * delivery_limit
-    moved = np.minimum(compute_increase(ledger.moved, start), acked)
-    republished = np.minimum(compute_increase(ledger.republished, start), acked - moved)
+    moved = minimum(compute_increase(ledger.moved, start), acked)
+    republished = minimum(compute_increase(ledger.republished, start), acked - moved)
     expired, overflow, other = _split_undelivered(ledger, start, span_s, refused)
     return ExitCounts(
         start,
@@ -78,7 +79,8 @@ def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:
     count = np.where(is_one_lap, 0, count)
     # Messages can have the redelivered flag without a requeue, for example after a broker restart.
     is_flagged = compute_increase(ledger.redelivered, start) >= 0.9 * compute_increase(ledger.delivered, start)
-    count = np.where(is_flagged & (abs(removed - returned) <= 0.2 * returned), returned, count)
+    is_balanced = abs(removed - returned) <= 0.2 * returned
+    count = np.where(is_flagged & is_balanced, returned, count)
     # A requeued message that is still waiting looks the same, so the depth must confirm that the messages left. It
     # can't if messages also arrive uncounted, for example by dead-lettering.
     is_blind = ledger.receives_dead_letters | (ledger.published[-1] == 0) | (removed < -count)
@@ -86,40 +88,40 @@ def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:
     count = np.where(is_confirmed, count, removed)
     # Since 4.0, a message can keep that flag on its way through a retry queue. Little's law gives that queue's flow.
     depth = ledger.select_since(ledger.retrying, start).sum(axis=0) / (len(totals) - start)
-    delay_s = np.maximum(ledger.retry_delay_s, 0.1)
+    delay_s = maximum(ledger.retry_delay_s, 0.1)
     cycled = np.rint(depth * span_s / delay_s)
     count = np.where((2 * cycled >= returned) & ledger.is_sustained(ledger.returned, start), returned, count)
-    error = np.maximum(
+    error = maximum(
         2 * _measure_noise(ledger, ledger.returned, start),
         (ledger.unacked_swing[-1] + pick(ledger.unacked_swing, start)) / 2,
     )
     # A restart disturbs all of that, but not the depth. Without a TTL or limit, only rejections make both balances grow
     # in most readings.
-    is_plain = np.isinf(np.minimum(ledger.get_setting("ttl_s"), ledger.get_setting("max_length")))
-    together = np.minimum(np.diff(totals, axis=0), np.diff(ledger.removed, axis=0)) > 0
-    is_plain &= ledger.select_since(together.astype(np.float64), start).sum(axis=0) >= np.maximum(
+    is_plain = np.isinf(minimum(ledger.get_setting("ttl_s"), ledger.get_setting("max_length")))
+    together = minimum(np.diff(totals, axis=0), np.diff(ledger.removed, axis=0)) > 0
+    is_plain &= ledger.select_since(together.astype(np.float64), start).sum(axis=0) >= maximum(
         4, 0.65 * (len(together) - start)
     )
     is_plain &= removed > 2 * _measure_noise(ledger, ledger.removed, start)
     significant = np.where(count > error, count, 0)
-    matched = np.minimum(removed, returned)
+    matched = minimum(removed, returned)
     plain = np.where(is_plain, matched, 0)
-    return np.maximum(significant, plain)
+    return maximum(significant, plain)
 
 
 def _split_undelivered(ledger: Ledger, start: Starts, span_s: Floats, refused: Floats) -> tuple[Floats, Floats, Floats]:
     """Count the messages that left without a delivery: by expiry, by overflow, and for an unknown reason."""
     count = compute_increase(ledger.removed, start) - refused
     # The counters of publishers and consumers can be one statistics interval apart.
-    traffic = np.maximum(compute_increase(ledger.published, start), compute_increase(ledger.acked, start))
-    error = np.maximum(_measure_noise(ledger, ledger.removed, start), traffic * (1.5 * BEAT_MS / 1000) / span_s)
+    traffic = maximum(compute_increase(ledger.published, start), compute_increase(ledger.acked, start))
+    error = maximum(_measure_noise(ledger, ledger.removed, start), traffic * (1.5 * BEAT_MS / 1000) / span_s)
     count = np.where(count > error + ledger.unacked_swing[-1], count, 0)
     most_ready = ledger.select_since(ledger.ready, start).max(axis=0)
     has_ttl, has_byte_limit = np.isfinite(ledger.get_setting("ttl_s")), ledger.get_setting("has_byte_limit") > 0
     is_sustained = ledger.is_sustained(ledger.removed, start)
     is_steady = ledger.is_sustained(ledger.removed, start, _STEADY_STEPS) & (most_ready > 0)
     # With both a TTL and a byte limit, the time that messages spend in the queue shows which one removes them.
-    reaches_ttl = most_ready * span_s / np.maximum(traffic, 1) >= 0.7 * ledger.get_setting("ttl_s")
+    reaches_ttl = most_ready * span_s / maximum(traffic, 1) >= 0.7 * ledger.get_setting("ttl_s")
     overflows = is_sustained & ((most_ready >= 0.9 * ledger.get_setting("max_length")) | has_byte_limit & ~reaches_ttl)
     expires = ~overflows & np.where(has_ttl, is_sustained, is_steady)
     return count * expires, count * overflows, count * ~(expires | overflows)

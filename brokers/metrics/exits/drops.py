@@ -7,6 +7,7 @@ from functools import cache, partial
 import msgspec
 import numpy as np
 
+from brokers.core.arrays import fmax, fmin
 from brokers.core.clock import MINUTE_MS
 from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.exits import frames as polls
@@ -75,7 +76,7 @@ def find_drops(
     if COLLECTED_TOTAL in after.table(Kind.QUEUE).columns:
         # Messages that Warren collected haven't vanished.
         with_collected = include_collected(partial(polls.read_queues, before, slots[rows]), TOTAL)
-        falls = np.fmin(falls, with_collected - polls.read_queues(after, slots[rows], COLLECTED_TOTAL))
+        falls = fmin(falls, with_collected - polls.read_queues(after, slots[rows], COLLECTED_TOTAL))
     if failover_ms is not None and (is_sudden := falls > leaving).any():
         sudden = rows[is_sudden]
         start_ms = before.at_ms - _COMPARED_MS
@@ -104,7 +105,7 @@ def _count_trusted(frames: Sequence[Snapshot], slots: polls.Slots, merged_ms: in
     depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames])
     # A backlog that fell and came back may have been consumed since its lowest reading.
     peaks = np.fmax.accumulate(depths)
-    regained = np.fmin(peaks, depths[-1]) - depths
+    regained = fmin(peaks, depths[-1]) - depths
     rebound = np.fmax.reduce(regained)
     standing = np.where(rebound > depths[-1] / 10, 0, np.fmin.reduce(depths))
     merged = sum(frame.at_ms < merged_ms for frame in frames)
@@ -173,7 +174,7 @@ class DropJudge:
             # A collected queue's outflow is already part of its growth.
             is_collected = polls.read_queues(frames[-1], slots, COLLECTED_TOTAL) >= 0
             outflow = np.where(is_collected, 0, polls.count_outflow(frames, slots))
-            accounted = max(accounted, float((np.fmax(growth, 0) + outflow).max()))
+            accounted = max(accounted, float((fmax(growth, 0) + outflow).max()))
         return accounted
 
     def has_returned(self, drop: Drop) -> bool:

@@ -7,6 +7,7 @@ from enum import IntEnum
 
 import numpy as np
 
+from brokers.core.arrays import maximum, minimum
 from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.exits.counts import SPAN_S, ExitCounts, count_exits
 from brokers.metrics.exits.ledger import Flags, Ledger, Starts, compute_increase, find_last, pick
@@ -35,7 +36,7 @@ _OWN_READ_S = 15
 
 def is_significant(count: Floats | float, total: Floats | float) -> Flags:
     """Return whether `count` exceeds a tenth of `total` by two standard deviations. That takes a count of 5."""
-    significant: Flags = count - 2 * np.sqrt(count) >= _FAILED * np.maximum(total, 1)
+    significant: Flags = count - 2 * np.sqrt(count) >= _FAILED * maximum(total, 1)
     return significant
 
 
@@ -62,7 +63,7 @@ def classify_failures(ledger: Ledger, before: Floats, own_read_s: Floats) -> tup
     failed = counts.failed + counts.retried
     failed += counts.requeued * (state == FailureState.REDELIVERY_LOOP)
     failed += counts.expired * (state == FailureState.EXPIRING)
-    attempts = np.maximum(failed + counts.acked, 1)
+    attempts = maximum(failed + counts.acked, 1)
     ratio = np.round(is_worked * failed / attempts, 3)
     # Missing counters are no evidence of a recovery, so a state lasts as long as its evidence is in the ledger.
     has_evidence = (before > 0) & (ledger.delivered[-1] + ledger.removed[-1] > 0)
@@ -74,17 +75,17 @@ def classify_failures(ledger: Ledger, before: Floats, own_read_s: Floats) -> tup
 def _find_failing(ledger: Ledger, counts: ExitCounts, was_failing: Flags, own_read_s: Floats) -> Flags:
     start, failed = counts.start, counts.failed
     first_deliveries = compute_increase(ledger.delivered - ledger.redelivered, start)
-    total = np.maximum(failed + counts.acked, first_deliveries - counts.retried)
+    total = maximum(failed + counts.acked, first_deliveries - counts.retried)
     # When Warren moves messages to an error queue, it acks and republishes them just as a library does.
     was_read_by_warren = own_read_s > ledger.times_s[start]
     by_consumers = failed - counts.moved * was_read_by_warren
-    all_fail = (counts.acked == 0) & (by_consumers >= np.maximum(3, 0.75 * total))
+    all_fail = (counts.acked == 0) & (by_consumers >= maximum(3, 0.75 * total))
     begins = (is_significant(by_consumers, total) | all_fail) & ledger.is_sustained(
         ledger.returned + ledger.moved, start
     )
     # Late statistics can hide rejections in the sampling error, but only acks show that the failures have ended.
     not_redelivered = compute_increase(ledger.returned - ledger.redelivered, start)
-    at_most = np.maximum(failed, not_redelivered - counts.retried)
+    at_most = maximum(failed, not_redelivered - counts.retried)
     failing: Flags = begins | (was_failing & (at_most > 0) & (at_most >= _STILL_FAILED * total))
     return failing
 
@@ -99,15 +100,13 @@ def _find_retry_cycles(ledger: Ledger, counts: ExitCounts, was_failing: Flags) -
     middle = (start + len(ledger.times_s) - 1) // 2
     first, second, last = pick(ledger.retrying, start), pick(ledger.retrying, middle), ledger.retrying[-1]
     rises = ledger.select_since(np.diff(ledger.retrying, axis=0), start)
-    piles_up = (
-        (second - first >= 3) & (last - second >= np.maximum(3, (second - first) / 2)) & (rises.min(axis=0) >= -1)
-    )
+    piles_up = (second - first >= 3) & (last - second >= maximum(3, (second - first) / 2)) & (rises.min(axis=0) >= -1)
     piles_up &= (counts.span_s >= 3 * ledger.retry_delay_s) & is_significant(retried, total)
     piles_up &= compute_increase(ledger.acked, middle) <= 0.6 * compute_increase(ledger.acked, start)
     begins = (mostly | only | piles_up | _find_constant_retries(ledger, counts)) & ledger.is_sustained(
         ledger.returned + ledger.republished, start
     )
-    is_piled_up = ledger.retrying[-3:].max(axis=0) >= np.maximum(1, 0.8 * ledger.retrying.max(axis=0))
+    is_piled_up = ledger.retrying[-3:].max(axis=0) >= maximum(1, 0.8 * ledger.retrying.max(axis=0))
     continues = was_failing & (retried > 0) & ((retried >= _STILL_RETRIED * total) | is_piled_up)
     cycling: Flags = begins | continues
     return cycling
@@ -118,9 +117,9 @@ def _find_constant_retries(ledger: Ledger, counts: ExitCounts) -> Flags:
 
     If each retry were a new message, that number would vary with the traffic.
     """
-    depth, delay_s = ledger.retrying[-1], np.maximum(ledger.retry_delay_s, 0.1)
+    depth, delay_s = ledger.retrying[-1], maximum(ledger.retry_delay_s, 0.1)
     constant_s = ledger.times_s[-1] - ledger.times_s[find_last(ledger.retrying != depth)]
-    found: Flags = (depth > 0) & (constant_s >= np.maximum(SPAN_S, 10 * delay_s))
+    found: Flags = (depth > 0) & (constant_s >= maximum(SPAN_S, 10 * delay_s))
     found &= counts.retried >= 0.8 * depth * counts.span_s / delay_s
     if not found.any() or len(ledger.times_s) < 10:
         return np.zeros(len(depth), dtype=np.bool_)
@@ -128,7 +127,7 @@ def _find_constant_retries(ledger: Ledger, counts: ExitCounts) -> Flags:
     arrivals = np.rint(np.diff(ledger.published, axis=0) / spans_s * np.median(spans_s))
     changes = abs(np.diff(arrivals, axis=0))
     noise = np.sqrt(arrivals.mean(axis=0)) / 2
-    least_change = np.maximum(2, noise)
+    least_change = maximum(2, noise)
     found &= np.median(changes, axis=0) >= least_change
     return found
 
@@ -146,17 +145,17 @@ def _find_loops(ledger: Ledger, was_looping: Flags, own_read_s: Floats) -> Flags
     start, flags = find_loop_start(ledger), _flag_redeliveries(ledger)
     counts = count_exits(ledger, start)
     attempts = counts.requeued + counts.acked + counts.failed + counts.retried
-    share = counts.requeued / np.maximum(attempts, 1)
+    share = counts.requeued / maximum(attempts, 1)
     returns = ledger.select_since(np.diff(ledger.returned, axis=0), start) > 0
     steps = compute_increase(np.cumsum(flags, axis=0, dtype=np.float64), start)
     # A crashing consumer is often restarted after ever longer pauses.
     last = find_last(flags)
     silent_s, active_s = ledger.times_s[-1] - ledger.times_s[last], ledger.times_s[last] - ledger.times_s[start]
     is_blocked = counts.acked <= 0.1 * counts.requeued
-    is_current = silent_s <= np.maximum(_LOOP_S, 1.5 * active_s * is_blocked)
+    is_current = silent_s <= maximum(_LOOP_S, 1.5 * active_s * is_blocked)
     is_constant = (returns.sum(axis=0) >= 0.8 * (len(returns) - start)) & (counts.requeued >= 10)
-    redeliveries = np.minimum(ledger.returned[-1], ledger.redelivered[-1])
-    most_unacked = np.maximum(ledger.unacked.max(axis=0), 1)
+    redeliveries = minimum(ledger.returned[-1], ledger.redelivered[-1])
+    most_unacked = maximum(ledger.unacked.max(axis=0), 1)
     laps = redeliveries / most_unacked
     # A looping message never leaves, so the queue is never empty.
     is_empty = ledger.select_since(ledger.total, start + 1, 1.0) == 0

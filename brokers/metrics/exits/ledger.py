@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import fmax, maximum, minimum
 from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.exits.readings import COUNTERS, STATE, Reading, align_queues, select_series
 from brokers.metrics.exits.routes import ExitRoutes, ExitSettings
@@ -77,8 +78,8 @@ class Ledger:
     def is_sustained(self, totals: Floats, start: Starts, steps: float = 2.5) -> Flags:
         """Return whether a total grew in several steps, unlike in a purge or a restart, which span two at most."""
         rises = np.diff(totals, axis=0)
-        lately = compute_increase(totals, start) >= steps * np.maximum(self.select_since(rises, start).max(axis=0), 1)
-        sustained: Flags = lately | (totals[-1] - totals[0] >= steps * np.maximum(rises.max(axis=0), 1))
+        lately = compute_increase(totals, start) >= steps * maximum(self.select_since(rises, start).max(axis=0), 1)
+        sustained: Flags = lately | (totals[-1] - totals[0] >= steps * maximum(rises.max(axis=0), 1))
         return sustained
 
 
@@ -143,8 +144,8 @@ def _narrow_by_requeues(
 
     Rebus and NServiceBus requeue a message several times before they move it to the error queue.
     """
-    requeues = np.fmax(np.diff(select_series(readings, slots)["redelivered"], axis=0), 0)
-    covered = np.minimum(requeues, published[:, None]).sum(axis=0)
+    requeues = fmax(np.diff(select_series(readings, slots)["redelivered"], axis=0), 0)
+    covered = minimum(requeues, published[:, None]).sum(axis=0)
     is_during = np.convolve(published, np.ones(3))[1:-1] > 0
     fits = (covered >= 0.75 * published.sum()) & (requeues[is_during].sum(axis=0) >= 0.75 * requeues.sum(axis=0))
     is_clear = fits.sum() == 1 and covered[~fits].sum() <= 0.25 * published.sum() and np.count_nonzero(published) >= 3
@@ -156,11 +157,11 @@ def _match_acks(published: Floats, acks: Floats) -> Flags:
     least = 0.75 * published.sum()
     if acks.shape[1] == 1:
         return np.array([acks.sum() >= least])
-    covered = np.minimum(acks, published[:, None]).sum(axis=0)
+    covered = minimum(acks, published[:, None]).sum(axis=0)
     matches: Flags = covered >= least
     # Don't blame one busy queue for what several quiet ones could have done together.
     is_blamed = matches.sum() == 1 and published.sum() >= 0.02 * acks[:, matches].sum()
-    if is_blamed and np.minimum(acks[:, ~matches].sum(axis=1), published).sum() >= least:
+    if is_blamed and minimum(acks[:, ~matches].sum(axis=1), published).sum() >= least:
         matches[np.argmax(covered * ~matches)] = True
     return matches
 
@@ -171,7 +172,7 @@ def _count_traffic(readings: Sequence[Reading], slots: NDArray[np.uint32]) -> tu
     acked = series["acknowledged"] + series["auto_acked"]
     if readings and readings[-1].collected:
         acked[:, np.isin(slots, list(readings[-1].collected))] = 0
-    return np.fmax(np.diff(series["published"], axis=0), 0), np.fmax(np.diff(acked, axis=0), 0)
+    return fmax(np.diff(series["published"], axis=0), 0), fmax(np.diff(acked, axis=0), 0)
 
 
 def build_ledger(
@@ -191,7 +192,7 @@ def build_ledger(
 
     acked = steps["acknowledged"] + steps["auto_acked"]
     redelivered = add_up(steps["redelivered"])
-    unacked = np.fmax(series["unacked"], 0)
+    unacked = fmax(series["unacked"], 0)
     before, after = _get_neighbors(unacked)
     moved, republished, retrying = _read_linked_queues(readings, routes, ids, publishers)
     settings = [routes.get_settings(slot) for slot in ids]
@@ -214,9 +215,9 @@ def build_ledger(
         removed=_smooth(add_up(steps["published"] - acked - steps["total"]))[:length],
         moved=moved[:length],
         republished=republished[:length],
-        ready=np.fmax(series["total"] - unacked, 0)[:length],
+        ready=fmax(series["total"] - unacked, 0)[:length],
         unacked=unacked[:length],
-        unacked_swing=np.maximum(abs(before - unacked), abs(after - unacked))[:length],
+        unacked_swing=maximum(abs(before - unacked), abs(after - unacked))[:length],
         total=series["total"][:length],
         retrying=retrying[:length],
     )
@@ -238,12 +239,12 @@ def _read_linked_queues(
             totals[:, columns[slot]] += published[:, index]
         for index, (slot, _) in enumerate(retries, len(own)):
             depth = series["total"][:, index]
-            retrying[:, columns[slot]] += np.fmax(depth, 0)
+            retrying[:, columns[slot]] += fmax(depth, 0)
     return moved, republished, retrying
 
 
 def _accumulate(counter: Floats) -> Floats:
-    return _sum_steps(np.fmax(np.diff(counter, axis=0), 0))
+    return _sum_steps(fmax(np.diff(counter, axis=0), 0))
 
 
 def _sum_steps(steps: Floats) -> Floats:
@@ -259,4 +260,4 @@ def _smooth(values: Floats) -> Floats:
     before, after = _get_neighbors(values)
     # Tukey's end-point rule: the first value has only one neighbor, so the other is extrapolated.
     before[0] = 3 * values[1] - 2 * values[2]
-    return np.clip(values, np.minimum(before, after), np.maximum(before, after))
+    return np.clip(values, minimum(before, after), maximum(before, after))

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from brokers.core.arrays import fmax, maximum, minimum
 from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.exits.ledger import Flags, Ledger
 from brokers.rabbitmq.dead_letters.routes import Reason
@@ -40,14 +41,14 @@ def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: F
     error = _bound_error(ledger, beat_s)
     if reason in {Reason.REJECTED, Reason.DELIVERY_LIMIT}:
         # A requeued message that is still waiting looks refused, so the depth must confirm that it left.
-        left = np.where(is_blind, np.maximum(refused - ledger.ready, 0), ledger.removed)
+        left = np.where(is_blind, maximum(refused - ledger.ready, 0), ledger.removed)
         balances = [left, refused if reason is Reason.REJECTED else np.where(is_blind, left, ledger.returned)]
     else:
         balances = [ledger.removed, ledger.removed - refused]
     totals = np.minimum(*map(_keep_lasting_rises, balances))
     noise = np.minimum(*((np.maximum.accumulate(one) - one).max(axis=0) for one in balances))
     if reason is Reason.EXPIRED:
-        totals = np.where(is_blind, np.maximum(totals, _count_overdue_messages(ledger)), totals)
+        totals = np.where(is_blind, maximum(totals, _count_overdue_messages(ledger)), totals)
         noise = np.where(is_blind & (ledger.delivered[-1] == 0), 0, noise)
     # A larger step had another cause, such as a purge or a wrong depth.
     steps = np.diff(totals, axis=0, prepend=0)
@@ -64,13 +65,13 @@ def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: F
     if reason is Reason.DELIVERY_LIMIT:
         # The redeliveries are a second, independent count.
         limit = ledger.get_setting("delivery_limit")
-        laps = _count_laps(ledger) / np.maximum(count, 1)
+        laps = _count_laps(ledger) / maximum(count, 1)
         is_certain |= is_typical & (limit >= 5) & (laps <= 1.5 * limit) & (count >= 3 + noise)
-        is_distinct = count >= np.maximum(noise, 1)
+        is_distinct = count >= maximum(noise, 1)
     else:
         # The balance is off for as long as the depth is changing, because the depth is reported late.
-        changes = np.fmax(abs(np.diff(ledger.total, axis=0)), abs(np.diff(ledger.unacked, axis=0)))
-        is_distinct = count > 2 * noise + np.maximum(changes[:2].max(axis=0), changes[-2:].max(axis=0))
+        changes = fmax(abs(np.diff(ledger.total, axis=0)), abs(np.diff(ledger.unacked, axis=0)))
+        is_distinct = count > 2 * noise + maximum(changes[:2].max(axis=0), changes[-2:].max(axis=0))
     if reason in {Reason.EXPIRED, Reason.MAXLEN}:
         is_distinct &= ledger.ready.any(axis=0) | (count > error)
     return Shortfalls(totals * is_possible, noise, error, is_distinct, is_possible, is_certain & is_possible)
@@ -87,24 +88,24 @@ def _keep_lasting_rises(balance: Floats) -> Floats:
     """Return how far a balance has risen and stayed. A rise in the last reading isn't known to stay."""
     floor = np.minimum.accumulate(balance[::-1])[::-1]
     floor[-1] = floor[-2]
-    rises: Floats = np.maximum(floor - balance[:2].max(axis=0), 0)
+    rises: Floats = maximum(floor - balance[:2].max(axis=0), 0)
     return rises
 
 
 def _bound_error(ledger: Ledger, beat_s: float) -> Floats:
     """Return the traffic of two statistics intervals, at the highest rate near either end of the period."""
     spans_s = np.diff(ledger.times_s)
-    outflow = np.maximum(ledger.acked, ledger.delivered - ledger.redelivered)
-    traffic = np.maximum(ledger.published, outflow)
-    rates = np.maximum(np.diff(traffic, axis=0), np.diff(ledger.acked, axis=0)) / spans_s[:, None]
+    outflow = maximum(ledger.acked, ledger.delivered - ledger.redelivered)
+    traffic = maximum(ledger.published, outflow)
+    rates = maximum(np.diff(traffic, axis=0), np.diff(ledger.acked, axis=0)) / spans_s[:, None]
     near = math.ceil(beat_s / np.median(spans_s)) + 2
-    error: Floats = 2 * beat_s * np.maximum(rates[:near].max(axis=0), rates[-near:].max(axis=0))
+    error: Floats = 2 * beat_s * maximum(rates[:near].max(axis=0), rates[-near:].max(axis=0))
     return np.where(error > 0, error + 2, 0)
 
 
 def _count_overdue_messages(ledger: Ledger) -> Floats:
     """Count the expired messages of queues that deliver nothing, from their depth alone (Little's law)."""
-    ttl_s = np.maximum(ledger.get_setting("ttl_s"), 1)
+    ttl_s = maximum(ledger.get_setting("ttl_s"), 1)
     totals = np.zeros_like(ledger.ready)
     times_s = ledger.times_s
     is_unread = ledger.is_known & (ledger.delivered[-1] == 0) & ledger.ready.any(axis=0)
@@ -113,9 +114,9 @@ def _count_overdue_messages(ledger: Ledger) -> Floats:
         overdue = np.floor(np.interp(times_s - ttl_s[column], times_s, waited))
         removed = ledger.removed[:, column]
         steps = np.diff(removed, prepend=removed[0])
-        removals = np.maximum(steps, 0)
+        removals = maximum(steps, 0)
         falls = np.cumsum(removals)
-        totals[:, column] = np.maximum(overdue, falls * (ledger.published[-1, column] == 0))
+        totals[:, column] = maximum(overdue, falls * (ledger.published[-1, column] == 0))
     return totals
 
 
@@ -128,12 +129,12 @@ def _count_laps(ledger: Ledger) -> Floats:
 
 def _count_least_laps(ledger: Ledger) -> Floats:
     """Return the redeliveries that each lost message must show. A slow loop may have begun before the period."""
-    laps: Floats = 0.7 * np.minimum(ledger.get_setting("delivery_limit"), 3)
+    laps: Floats = 0.7 * minimum(ledger.get_setting("delivery_limit"), 3)
     return laps
 
 
 def _is_steady(totals: Floats) -> Flags:
-    steady: Flags = totals[-1] >= _STEADY_STEPS * np.maximum(np.diff(totals, axis=0).max(axis=0), 1)
+    steady: Flags = totals[-1] >= _STEADY_STEPS * maximum(np.diff(totals, axis=0).max(axis=0), 1)
     return steady
 
 
@@ -143,7 +144,7 @@ def _match_failure(ledger: Ledger, reason: Reason, totals: Floats) -> tuple[Flag
     is_uncounted = ~ledger.is_known & (ledger.consumers > 0)
     is_consumed = (ledger.delivered[-1] > 0) | ledger.unacked.any(axis=0) | is_uncounted
     laps = _count_laps(ledger)
-    is_over_limit = laps / np.maximum(totals[-1], 1) >= 0.7 * np.maximum(limit, 1)
+    is_over_limit = laps / maximum(totals[-1], 1) >= 0.7 * maximum(limit, 1)
     if reason is Reason.REJECTED:
         return is_consumed & ~(is_over_limit & (totals[-1] > 0)), ~is_over_limit
     is_redelivering = laps >= _count_least_laps(ledger)

@@ -3,6 +3,7 @@
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import maximum, minimum
 from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats, QueueCounters
 from brokers.metrics.lag.flow_state import CounterState
 
@@ -18,7 +19,7 @@ Counted = tuple[int, Floats, Floats]
 
 def compute_extrapolation_limit_ms(span_ms: Floats) -> Floats:
     """Return how long a counter may be extrapolated, given the time between its last two readings."""
-    return np.maximum(GUESSED_MS, _GUESSED_SPANS * np.minimum(span_ms, LONGEST_SPAN_MS))
+    return maximum(GUESSED_MS, _GUESSED_SPANS * minimum(span_ms, LONGEST_SPAN_MS))
 
 
 def update_or_extrapolate_counter(
@@ -45,11 +46,11 @@ def update_or_extrapolate_counter(
         grown = np.where(now >= last, now - last, now)
     grown = np.where(is_read & ~np.isnan(last), grown, np.where(is_read & anew, now, 0.0))
     # An old rate eventually stops predicting the present.
-    guess = counter.rate * np.minimum(passed, compute_extrapolation_limit_ms(counter.span_ms))
+    guess = counter.rate * minimum(passed, compute_extrapolation_limit_ms(counter.span_ms))
     counted = counter.total_read + grown
     counter.total = np.where(is_read, counted, np.rint(counter.total_read + guess))
     counter.previous_rate = np.where(is_read, counter.rate, counter.previous_rate)
-    counter.rate = np.where(is_read, grown / np.maximum(passed, 1.0), counter.rate)
+    counter.rate = np.where(is_read, grown / maximum(passed, 1.0), counter.rate)
     counter.total_read = np.where(is_read, counted, counter.total_read)
     counter.span_ms = np.where(is_read, passed, counter.span_ms)
     counter.read_ms = np.where(is_read, float(at_ms), read_ms)
@@ -71,7 +72,7 @@ def correct_extrapolated_counts(
         return
     since_ms = np.where(restated, since_ms, float(at_ms))
     for place, (moment, guessed_net, gross) in enumerate(recent):
-        span_ms = np.maximum(at_ms - since_ms, 1.0)
+        span_ms = maximum(at_ms - since_ms, 1.0)
         share = np.clip((moment - since_ms) / span_ms, 0.0, 1.0)
         right = restated & (moment > since_ms)
         recent[place] = (moment, np.where(right, net_then + share * (net - net_then), guessed_net), gross)
@@ -103,6 +104,6 @@ def compute_net_inflow_range(
         inside.append(net + (net - points[-2][1]) * (BEAT_MS / (moments[-1] - moments[-2])))
     lowest, highest = inside[0], inside[0]
     for values in inside[1:]:
-        lowest, highest = np.minimum(lowest, values), np.maximum(highest, values)
+        lowest, highest = minimum(lowest, values), maximum(highest, values)
     # The traffic can be negative after an estimate was revised.
-    return lowest, highest, np.maximum(flowed, 0.0)
+    return lowest, highest, maximum(flowed, 0.0)

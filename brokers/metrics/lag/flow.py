@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import fmax, fmin, maximum, minimum
 from brokers.metrics.counters.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCounters
 from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.lag import surplus
@@ -55,7 +56,7 @@ class QueueFlow:
     def depth(self) -> Floats:
         """Each queue's depth, as estimated from its counters. This may be more recent than the reported depth."""
         state = self.state
-        return np.maximum(np.rint(state.published_minus_acked + state.surplus), 0.0)
+        return maximum(np.rint(state.published_minus_acked + state.surplus), 0.0)
 
     @property
     def estimated_backlog(self) -> Floats:
@@ -72,7 +73,7 @@ class QueueFlow:
         newer = (state.depth_is_newer > 0) | uncounted
         gone = np.where(newer, state.published.rate, state.acked.rate) * (BEAT_MS / 2)
         depth = np.where(newer, state.reported_depth, self.depth)
-        remaining = np.maximum(depth - gone, 1.0)
+        remaining = maximum(depth - gone, 1.0)
         return np.where(depth > 0, remaining, 0.0)
 
     @property
@@ -81,21 +82,21 @@ class QueueFlow:
         state, behind = self.state, self.estimated_backlog
         net = state.published_minus_acked
         # While the depth and the counters disagree, either may be right.
-        least = net + np.fmin(state.low, state.doubt_low)
-        most = net + np.fmax(state.high, state.doubt_high)
+        least = net + fmin(state.low, state.doubt_low)
+        most = net + fmax(state.high, state.doubt_high)
         # Two readings within one statistics interval give no rate, so also consider the previous rate.
         into = state.published.recent_rate
         out = state.acked.recent_rate
         unread = self.at_ms - state.published.read_ms
-        late = np.where(state.depth_is_newer > 0, np.maximum(into, out), out) * (0.0 if self.live else SAMPLED_MS)
+        late = np.where(state.depth_is_newer > 0, maximum(into, out), out) * (0.0 if self.live else SAMPLED_MS)
         # Since the last reading, a rate may have changed as much as it did before.
         inflow_change = np.abs(state.published.rate - state.published.previous_rate)
         outflow_change = np.abs(state.acked.rate - state.acked.previous_rate)
-        changed = np.maximum(inflow_change, outflow_change)
+        changed = maximum(inflow_change, outflow_change)
         late = late + changed * np.clip(unread - BEAT_MS, 0.0, compute_extrapolation_limit_ms(state.published.span_ms))
-        least, most = np.minimum(least, behind - late), np.maximum(most, behind + late)
-        least = np.minimum(least, behind)
-        return np.maximum(least, 0.0), np.maximum(most, behind)
+        least, most = minimum(least, behind - late), maximum(most, behind + late)
+        least = minimum(least, behind)
+        return maximum(least, 0.0), maximum(most, behind)
 
     def reset_estimates(self, where: NDArray[np.bool_]) -> None:
         """Discard the inflow and outflow estimates of the queues selected by the mask `where`."""
@@ -162,10 +163,10 @@ def update_flow_estimates(flow: QueueFlow, reading: QueueCounters) -> FlowUpdate
     # The timing of traffic during extrapolation is unknown, so bound how far the net count may have deviated.
     net_change = np.abs(net - net_then)
     balanced = gross - gross_then - net_change
-    swing = np.maximum(balanced, 0.0) / 2.0
+    swing = maximum(balanced, 0.0) / 2.0
     between = (
-        np.where(restated, np.minimum(net, net_then) - swing, np.inf),
-        np.where(restated, np.maximum(net, net_then) + swing, -np.inf),
+        np.where(restated, minimum(net, net_then) - swing, np.inf),
+        np.where(restated, maximum(net, net_then) + swing, -np.inf),
     )
     lowered = surplus.reconcile_counters_with_depth(
         state, reading, before_ms, flow.recent, between, has_depth & ~fresh & is_read

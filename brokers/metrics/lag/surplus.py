@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import fmin, maximum, minimum
 from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats, QueueCounters
 from brokers.metrics.lag.counter_readings import Counted, compute_net_inflow_range
 from brokers.metrics.lag.flow_state import FlowState
@@ -80,7 +81,7 @@ def reconcile_counters_with_depth(
     last fetched. Return a mask of the queues whose inflow turned out to be overestimated.
     """
     evidence = _estimate_mismatch_between_depth_and_counters(state, reading, recent, between)
-    depth_before = np.maximum(state.published_minus_acked + state.surplus, 0.0)
+    depth_before = maximum(state.published_minus_acked + state.surplus, 0.0)
     decision = _compute_depth_correction(state, reading, evidence, depth_before)
     _record_depth(state, reading, recent, np.where(where, decision.target, state.surplus), evidence.chance)
     _record_depth_mismatch(state, evidence, decision, where, was_extrapolated=np.isfinite(between[0]))
@@ -109,15 +110,15 @@ def estimate_flow_from_depth(
     came_in, went = state.published.total - totals_before[0], state.acked.total - totals_before[1]
     # Either fewer entered or more left: assume half of each.
     missing = came_in - went - rose
-    short = 0.5 * np.clip(missing, 0.0, np.maximum(came_in, 0.0))
+    short = 0.5 * np.clip(missing, 0.0, maximum(came_in, 0.0))
     fed = where & _find_queues_with_acks_but_no_publishes(state, reading, depth_before)
-    uncounted = np.maximum(rose - came_in, 0.0)
+    uncounted = maximum(rose - came_in, 0.0)
     extra = state.extra + uncounted - short
     estimated = np.where(where, extra, state.extra)
     state.extra = np.where(fed, state.extra + (reading.total - net - state.surplus), estimated)
     state.surplus = np.where(where, reading.total - net, state.surplus)
     state.depth_is_newer = np.where(where & ~fed, 1.0, state.depth_is_newer)
-    purged = np.maximum(missing, 0.0)
+    purged = maximum(missing, 0.0)
     track_unacked_after_purge(state, reading, before_ms, depth_before, np.where(where, purged, 0.0))
 
 
@@ -131,10 +132,10 @@ def _estimate_mismatch_between_depth_and_counters(
     rounding = np.where(flowed > 0, 0.5, 0.0)
     chance = np.sqrt(flowed) + rounding
     leaked = (state.moved_down > 2.0 + chance) & (state.moved_up < 1.0)
-    strays = chance + np.maximum(flowed - (highest - lowest), 0.0) / 2.0
+    strays = chance + maximum(flowed - (highest - lowest), 0.0) / 2.0
 
     def compute_margin(further: Floats) -> Floats:
-        widened = np.maximum(strays, chance + further)
+        widened = maximum(strays, chance + further)
         return np.where(leaked, strays, widened)
 
     below, above = compute_margin(lowest - between[0]), compute_margin(between[1] - highest)
@@ -147,7 +148,7 @@ def _compute_depth_correction(
     least, most, chance = evidence.least, evidence.most, evidence.chance
     surplus, low, high = state.surplus, state.low, state.high
     lower, upper = least - chance, most + chance
-    from_, to = np.maximum(low, lower), np.minimum(high, upper)
+    from_, to = maximum(low, lower), minimum(high, upper)
     agrees = from_ <= to
     too_high = np.where(low > upper, low - upper, 0.0)
     off = np.where(high < lower, high - lower, too_high)
@@ -163,7 +164,7 @@ def _compute_depth_correction(
     placed = np.where(off > 0, most - into, least + into)
     nearest = np.rint(placed)
     middle = np.rint((least + most) / 2.0)
-    refined = np.clip(surplus, np.ceil(from_), np.maximum(np.floor(to), np.ceil(from_)))
+    refined = np.clip(surplus, np.ceil(from_), maximum(np.floor(to), np.ceil(from_)))
     if_agreed = np.where(state.readings == 1, middle, refined)
     if_disagreed = np.where(moves, nearest, surplus)
     target = np.where(agrees, if_agreed, if_disagreed)
@@ -172,9 +173,10 @@ def _compute_depth_correction(
     target = np.where(fed, middle, target)
     # A steady leak is followed without waiting for a disagreement.
     leaks = agrees & ~fed & evidence.leaked & (state.acked.rate > 0)
-    target = np.where(leaks, np.rint(np.clip(surplus, *evidence.interquartile_range)), target)
+    plausible = np.clip(surplus, *evidence.interquartile_range)
+    target = np.where(leaks, np.rint(plausible), target)
     # The depth can't be negative.
-    return _DepthCorrection(np.maximum(target, -state.published_minus_acked), agrees, moves, doubt, fed, leaks)
+    return _DepthCorrection(maximum(target, -state.published_minus_acked), agrees, moves, doubt, fed, leaks)
 
 
 def _record_depth(
@@ -216,8 +218,8 @@ def _update_depth_mismatch_bounds(
         otherwise = np.where(decision.moves, if_moved, np.where(decision.agrees, narrowed, bound))
         return np.where(where, np.where(decision.fed, if_fed, otherwise), bound)
 
-    state.low = compute_new_bound(state.low, fed_low, least - chance, np.maximum(state.low, least - evidence.above))
-    state.high = compute_new_bound(state.high, fed_high, most + chance, np.minimum(state.high, most + evidence.below))
+    state.low = compute_new_bound(state.low, fed_low, least - chance, maximum(state.low, least - evidence.above))
+    state.high = compute_new_bound(state.high, fed_high, most + chance, minimum(state.high, most + evidence.below))
 
 
 def _apply_depth_correction(
@@ -227,11 +229,11 @@ def _apply_depth_correction(
     moves = decision.moves
     moved = np.where(where, decision.target - state.surplus, 0.0)
     state.surplus = state.surplus + moved
-    up, down = np.maximum(moved, 0.0), np.maximum(-moved, 0.0)
+    up, down = maximum(moved, 0.0), maximum(-moved, 0.0)
     # A correction soon after an opposite one comes from timing, not from messages, and cancels the earlier one.
-    opposed_down, opposed_up = np.minimum(down, state.moved_up), np.minimum(up, state.moved_down)
-    back_down = np.floor(np.minimum(opposed_down, evidence.flowed))
-    back_up = np.floor(np.minimum(opposed_up, evidence.flowed))
+    opposed_down, opposed_up = minimum(down, state.moved_up), minimum(up, state.moved_down)
+    back_down = np.floor(minimum(opposed_down, evidence.flowed))
+    back_up = np.floor(minimum(opposed_up, evidence.flowed))
     state.moved_up = (state.moved_up - back_down) * _FADES + np.where(moves, up - back_up, 0.0)
     state.moved_down = (state.moved_down - back_up) * _FADES + np.where(moves | decision.leaks, down - back_down, 0.0)
     # If the surplus only rose to keep the depth at zero, the messages may have been there all along.
@@ -274,17 +276,15 @@ def track_unacked_after_purge(
         latest_ago = np.where(ready > 0, ready / into, 0.0)
         # With consumers at their prefetch limit, ready messages grew at the inflow rate minus the outflow rate.
         grown = np.where(into > out, ready / (into - out), np.inf)
-    earliest_ago = np.minimum(float(reading.at_ms - before_ms + reading.every_ms), reading.max_depth_age_ms + grown)
-    latest_ago = np.minimum(latest_ago, earliest_ago)
+    earliest_ago = minimum(float(reading.at_ms - before_ms + reading.every_ms), reading.max_depth_age_ms + grown)
+    latest_ago = minimum(latest_ago, earliest_ago)
     # Management API counters lag by up to one more statistics interval.
     slack = 0.0 if reading.live else out * BEAT_MS
     still_held = state.acked.total < state.held_perhaps
     until = state.acked.total - out * earliest_ago - slack + unacked
     perhaps = state.acked.total - out * latest_ago + slack + unacked
-    state.held_until = np.where(
-        purged, np.where(still_held, np.maximum(until, state.held_until), until), state.held_until
-    )
-    later = np.where(still_held, np.maximum(perhaps, state.held_perhaps), perhaps)
+    state.held_until = np.where(purged, np.where(still_held, maximum(until, state.held_until), until), state.held_until)
+    later = np.where(still_held, maximum(perhaps, state.held_perhaps), perhaps)
     state.held_perhaps = np.where(purged, later, state.held_perhaps)
-    oldest = np.where(still_held, np.fmin(state.held_ms, state.head_ms), state.head_ms)
+    oldest = np.where(still_held, fmin(state.held_ms, state.head_ms), state.head_ms)
     state.held_ms = np.where(purged, oldest, state.held_ms)

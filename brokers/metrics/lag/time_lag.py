@@ -10,6 +10,7 @@ from enum import IntEnum
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import fmin, maximum, minimum
 from brokers.metrics.counters.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCounters
 from brokers.metrics.lag.arrivals import HORIZON_MS, SPACING, ArrivalHistory, Counts, wrap_to_uint32
 from brokers.metrics.lag.counter_readings import compute_extrapolation_limit_ms
@@ -93,7 +94,7 @@ def compute_lag(
     if reading.live:
         # If the counters only suggest that the queue may be empty, trust its recently reported depth.
         reported, upper_bound = np.nan_to_num(reading.total), np.floor(flow.backlog_bounds[1])
-        most = np.minimum(reported, upper_bound)
+        most = minimum(reported, upper_bound)
         behind = np.where((behind < 0.5) & (most >= 1) & ~is_stream, most, behind)
     # Empty queues have no oldest message to look up.
     has_head = ~(behind < 0.5) | is_stream
@@ -101,7 +102,7 @@ def compute_lag(
     entry_ms, older = np.full(len(behind), float(reading.at_ms)), np.zeros(len(behind), dtype=np.bool_)
     # Subtract half a message to get the midpoint of the oldest message's arrival.
     entry_ms[places], older[places] = arrivals.estimate_arrival_times(
-        counts[places], np.maximum(behind[places], 1.0) - 0.5, places
+        counts[places], maximum(behind[places], 1.0) - 0.5, places
     )
     # Uncounted arrivals and management API counters are seen half a statistics interval late on average.
     untold = (state.published.total == 0) & ~is_stream
@@ -113,10 +114,10 @@ def compute_lag(
     entry_ms = _clamp_to_known_history(ages, reading, entry_ms, at_least, emptied)
     with_consumers = (state.acked.total < state.held_until) & (reading.total > 0)
     perhaps = ~with_consumers & (state.acked.total < state.held_perhaps) & (reading.total > 0)
-    oldest_held_ms = np.fmin(entry_ms, state.held_ms)
+    oldest_held_ms = fmin(entry_ms, state.held_ms)
     entry_ms = np.where(with_consumers, oldest_held_ms, entry_ms)
     state.head_ms = np.where(behind < 0.5, np.nan, entry_ms)
-    lag = np.maximum(reading.at_ms - entry_ms, 0.0) / 1000.0
+    lag = maximum(reading.at_ms - entry_ms, 0.0) / 1000.0
     about = ~with_consumers & _find_queues_with_uncertain_lag(
         ages, reading, counts, entry_ms, late_ms, emptied, has_head
     )
@@ -154,12 +155,12 @@ def _clamp_to_known_history(
 ) -> Floats:
     """Move arrival times up to when each queue was first seen, last empty or declared."""
     state = ages.flow.state
-    history_start_ms = np.maximum(state.since_ms, float(ages.arrivals.times_ms[0]))
+    history_start_ms = maximum(state.since_ms, float(ages.arrivals.times_ms[0]))
     entry_ms = np.where(at_least, history_start_ms, entry_ms)
     last_empty_ms = state.empty_ms - reading.every_ms
-    after_empty_ms = np.maximum(entry_ms, last_empty_ms)
+    after_empty_ms = maximum(entry_ms, last_empty_ms)
     entry_ms = np.where(emptied, after_empty_ms, entry_ms)
-    after_creation_ms = np.maximum(entry_ms, state.since_ms)
+    after_creation_ms = maximum(entry_ms, state.since_ms)
     return np.where(state.born > 0, after_creation_ms, entry_ms)
 
 
@@ -188,10 +189,10 @@ def _find_queues_with_uncertain_lag(
     is_late = late_ms[where] > 0
     allowed -= np.where(is_late, BEAT_MS / 2 if ages.flow.live else SAMPLED_MS, 0.0)
     for bound in (least[where], most[where]):
-        bound_ms, older = ages.arrivals.estimate_arrival_times(counts[where], np.maximum(bound, 1.0) - 0.5, where)
+        bound_ms, older = ages.arrivals.estimate_arrival_times(counts[where], maximum(bound, 1.0) - 0.5, where)
         bound_ms = np.where(~older, bound_ms - late_ms[where], bound_ms)
         last_empty_ms = state.empty_ms[where] - reading.every_ms
-        after_empty_ms = np.maximum(bound_ms, last_empty_ms)
+        after_empty_ms = maximum(bound_ms, last_empty_ms)
         bound_ms = np.where(emptied[where], after_empty_ms, bound_ms)
         bound_ms = np.where(bound < 0.5, float(at_ms), bound_ms)
         uncertain[where] |= np.abs(bound_ms - entry_ms[where]) > allowed

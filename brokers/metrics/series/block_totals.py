@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import fmax, fmin
 from brokers.metrics.series import blocks
 from brokers.metrics.series.columns import CorruptBlockError, Floats
 from brokers.metrics.series.current import find_common_indexes
@@ -166,8 +167,8 @@ class _SampleAccumulator:
         last, low, high = self._last[targets], self._low[targets], self._high[targets]
         is_missing = np.isnan(later.last)
         self._last[targets] = np.where(is_missing, last, later.last)
-        self._low[targets] = np.fmin(low, later.low)
-        self._high[targets] = np.fmax(high, later.high)
+        self._low[targets] = fmin(low, later.low)
+        self._high[targets] = fmax(high, later.high)
         self._total[targets] += later.total
         self._weight[targets] += later.weight
 

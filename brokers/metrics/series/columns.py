@@ -227,7 +227,9 @@ def compute_aggregates_per_row(
     if column.masks:
         masked, unknown = _decode_nan_masks(column, data, samples, range(objects))
         filled = np.concatenate((np.broadcast_to(constants[:, np.newaxis], (len(constants), samples)), rows))
-        reduced.total[masked] -= np.where(unknown, filled[which[masked]], 0.0).sum(axis=1)
+        masked_rows = filled[which[masked]]
+        placeholders = np.where(unknown, masked_rows, 0.0)
+        reduced.total[masked] -= placeholders.sum(axis=1)
         reduced.count[masked] -= unknown.sum(axis=1)
     return reduced
 

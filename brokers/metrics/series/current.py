@@ -49,7 +49,9 @@ def compute_current_rate(
             newest, newest_ms = np.where(start, then, newest), np.where(start, float(snapshot.at_ms), newest_ms)
             span = newest_ms - snapshot.at_ms
             ready = is_known & np.isnan(rate) & (span > 0) & ((span >= MIN_RATE_SPAN_MS) | (snapshot is recent[0]))
-            rate = np.where(ready, (newest - then) / np.where(span > 0, span, 1) * 1000.0, rate)
+            divisor = np.where(span > 0, span, 1)
+            per_second = (newest - then) / divisor * 1000.0
+            rate = np.where(ready, per_second, rate)
         later = np.where(is_known, then, later)
         if not np.isnan(rate).any():
             break
@@ -105,6 +107,7 @@ def find_common_indexes(
     """
     if not len(slots):
         return np.empty(0, dtype=np.intp), np.empty(0, dtype=np.intp)
-    place = np.minimum(np.searchsorted(slots, others), len(slots) - 1)
+    insertion = np.searchsorted(slots, others)
+    place = np.minimum(insertion, len(slots) - 1)
     rows = np.flatnonzero(slots[place] == others)
     return place[rows], rows

@@ -47,7 +47,8 @@ def unpack_deltas(data: bytes, count: int, samples: int, rows: slice | list[int]
         remainders |= planes[number].astype(np.int64) << 8 * number
     values = np.empty((len(first), samples), dtype=np.int64)
     values[:, 0] = first
-    np.add(_zigzag_decode(remainders), median[:, np.newaxis], out=values[:, 1:])
+    deviations, medians, steps = _zigzag_decode(remainders), median[:, np.newaxis], values[:, 1:]
+    np.add(deviations, medians, out=steps)
     return np.cumsum(values, axis=1, out=values)
 
 

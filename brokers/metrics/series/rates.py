@@ -42,7 +42,8 @@ def compute_rates(times_ms: NDArray[np.int64], counter: Floats, gap_ms: float | 
     ok = (span > 0) & (broken[here] == broken[base]) & (falls[..., here] == falls[..., base])
     with np.errstate(invalid="ignore"):
         ok &= difference >= 0
-    per_second[..., 1:] = np.where(ok, difference / np.where(span > 0, span, 1) * 1000.0, np.nan)
+    divisor = np.where(span > 0, span, 1)
+    per_second[..., 1:] = np.where(ok, difference / divisor * 1000.0, np.nan)
     return per_second
 
 
@@ -83,7 +84,8 @@ def compute_gap_thresholds_ms(cadences_ms: NDArray[np.int64]) -> Floats:
 
     If the two samples have different poll intervals, the longer one is used.
     """
-    return compute_gap_limit_ms(np.maximum(cadences_ms[1:], cadences_ms[:-1]))
+    later, earlier = cadences_ms[1:], cadences_ms[:-1]
+    return compute_gap_limit_ms(np.maximum(later, earlier))
 
 
 def compute_rates_with_forward_fill(

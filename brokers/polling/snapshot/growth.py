@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import maximum
 from brokers.metrics.series.codec import EMPTY, Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.metrics import Kind
@@ -122,7 +123,7 @@ def _compute_increase_by_node(
     else:
         # The baseline may include an absent node's share, so the difference is a lower bound.
         before = np.nan_to_num(_get_previous_counter_values(table, kind, name, base)[0])
-    return np.maximum(sum_for_nodes(exposed, nodes.steady) - before, 0.0) + sum_for_nodes(exposed, nodes.anew)
+    return maximum(sum_for_nodes(exposed, nodes.steady) - before, 0.0) + sum_for_nodes(exposed, nodes.anew)
 
 
 def _get_previous_counter_values(
