@@ -6,6 +6,7 @@ from brokers.jobs import kinds
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
+from brokers.messages.content.models import JobGrouping
 from brokers.messages.follow.collecting import COLLECT
 from brokers.messages.index.changes import mark_archive_changed
 from brokers.messages.index.store import SCAN
@@ -21,6 +22,7 @@ def register_jobs() -> None:
     kinds.register_job_kind(COLLECT, _run_collecting)
     archive_changed.connect(mark_archive_changed, dispatch_uid="indexing archives")
     job_ended.connect(_expire_unfinished_scan, dispatch_uid="expiring unfinished scans")
+    job_ended.connect(_delete_job_grouping, dispatch_uid="deleting saved groupings")
     job_ended.connect(_clean_up_replay, dispatch_uid="resolving messages in doubt")
     messages_stored.connect(_record_archived_failures, dispatch_uid="counting repeat failures")
 
@@ -55,6 +57,10 @@ def _expire_unfinished_scan(job: Job, **_: Any) -> None:
     """Schedule the deletion of the incomplete scan that a failed or canceled job left behind."""
     if job.kind == SCAN:
         Scan.objects.filter(pk=job.progress.get("scan"), is_ready=False).update(expires_ms=0)
+
+
+def _delete_job_grouping(job: Job, **_: Any) -> None:
+    JobGrouping.objects.filter(job=job).delete()
 
 
 def _clean_up_replay(job: Job, **_: Any) -> None:

@@ -1,4 +1,4 @@
-"""Models for definitions backups and uploads. Times are Unix milliseconds."""
+"""Models for definitions backups, uploads and stored topologies. Times are Unix milliseconds."""
 
 import datetime as dt
 from typing import ClassVar
@@ -41,3 +41,17 @@ class DefinitionsUpload(models.Model):
     owner = models.CharField(max_length=40)
     expires_ms = models.BigIntegerField()
     sealed = models.BinaryField()
+
+
+class StoredTopology(models.Model):
+    """A vhost's last known queues, exchanges, bindings and policies. See `brokers.topology.stored`."""
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
+    vhost = models.CharField(max_length=255)
+    changed_ms = models.BigIntegerField()
+    packed = models.BinaryField()
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost"], name="stored_topology"),
+        ]

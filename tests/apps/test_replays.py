@@ -10,6 +10,7 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import LIVE, Job
+from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.ledger.spec import Target
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries import find_retry_queues
@@ -109,8 +110,9 @@ class RunningApp:
         scan = scan_queue(self.broker, self.shop.vhost, app.dead_letter_queue)
         rows = build_group_rows(scan)
         assert {row.summary.title: row.scanned.count for row in rows} == app.groups
-        if app.upstream_queue:
-            assert {row.summary.source_queue for row in rows} <= {app.queue, ""}
+        source = "" if app.is_ambiguous else app.queue
+        assert {row.summary.source_queue for row in rows} == {source}
+        assert select_messages(scan, Selection(query=f"source_queue:{app.queue}")).count == (5 if source else 0)
         assert app.group_page_text in Dialog(self.client, rows[0].url).text
         preview = fetch_preview(self.client, scan, app.queue if app.is_ambiguous else "")
         dialog = Dialog(self.client, url(scan, "replay"))

@@ -141,6 +141,9 @@ def test_owner_gets_exception_count_deploy_and_link_once(scene, settings):
 @pytest.mark.parametrize("before", [(), (OLD,)])
 @pytest.mark.parametrize("has_expired", [False, True])
 def test_failure_without_a_time_or_source_notifies_the_dead_letter_queues_owner(scene, before, has_expired):
+    # If `work` were the only queue that dead-letters here, it would be the source.
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    scene.shop.channel.queue_declare("other", durable=True, arguments=arguments)
     scene.scan(*before, timed=False)
     if has_expired:
         discard_scans(Scan.objects.all())

@@ -21,6 +21,8 @@ from brokers.findings.expected.cache import list_queues_with_expected_drops
 from brokers.findings.models import DetectorRecord, Occurrence
 from brokers.findings.storage import load_findings
 from brokers.jobs.models import Job
+from brokers.messages.content.grouping import VERSION
+from brokers.messages.content.job_grouping import load_job_reader
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.jobs.sources.archive_source import IN_DOUBT
 from brokers.messages.ledger import ledger
@@ -108,6 +110,7 @@ def store_messages(create, models, broker) -> None:
     job = create("Job", kind="replay", title="old", params={"is_edited": True}, state="done", created_ms=0)
     rows.filter(pk=rows[2].pk).update(place="leaving", job=job)
     create("JobAttachment", job=job, data=msgspec.msgpack.encode(EDIT))
+    create("Job", kind="replay", title="paused", params={}, state="paused", created_ms=0)
     start = [b"digest", b"x", b"key", 1, False, None, 0]
     entries = [
         [*start, b"of 1.1", ledger.REDELIVERED_NOTE],
@@ -185,6 +188,8 @@ def check_messages(broker) -> None:
 
     job = Job.objects.get(title="old")
     assert load_attachment(job, ReplaySpec(vhost="/", queue="dead", is_edited=True)) == EDIT
+    versions = [load_job_reader(one, "/", "dead").grouping_version for one in (Job.objects.get(title="paused"), job)]
+    assert versions == [5, VERSION]
     first, second, third = (line.entry for line in ledger.iter_logged_messages(job.pk))
     assert (first.repeat, second.repeat) == (ledger.Repeat.REDELIVERED, ledger.Repeat.HANDLED_EARLIER)
     assert (first.doubt, second.doubt) == ("", Doubt.SENT)

@@ -15,7 +15,7 @@ from brokers.core.text import formats
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.core.text.wording import format_quantity
 from brokers.detection.detector import Context, Detector, Result
-from brokers.detection.failures.source_queues import SourceQueueFinder
+from brokers.detection.failures.source_queues import find_source_queue
 from brokers.findings.faults import FAILURE_PREFIX, parse_failure_group_id
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
@@ -29,8 +29,6 @@ from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
 NEW_DAYS = 7
 # A scan or a replay runs the detector at once.
 _EVERY_MS = 14_000
-# A poll can see a group just before its scan finds the source queue, which decides the owner and the incident.
-_SOURCE_WAIT_MS = 30_000
 _TITLES = {GroupState.NEW: "New kind of failure", GroupState.REOPENED: "Failure reopened"}
 _ADVICE = "Fix the cause and replay the messages, or mark the group as resolved."
 
@@ -44,18 +42,14 @@ def find_failure_groups(context: Context, scan: Scan | None = None) -> Result:
     _clear_outdated_states(scope, context.now_ms)
     previous = {parse_failure_group_id(one.code): one for one in context.previous}
     rescanned = set(scan.groups.filter(count__gt=0).values_list("group", flat=True) if scan else ())
-    # Only a scan's job may wait for the broker.
-    sources = SourceQueueFinder(may_query=scan is not None)
     result = Result(every_ms=_EVERY_MS)
     for group in groups.filter(silenced=False).order_by(Unindexed("pk")):
         finding = previous.pop(group.pk, None)
         if finding is None:
-            finding = _build_finding(group, sources, "", context.now_ms)
-        elif group.pk in rescanned and scan and scan.is_archive and not finding.delay_ms:
-            # An archive's scan changes every second, which is too often to query the broker for the source again.
-            finding = _build_finding(group, None, finding.source_queue, finding.since_ms)
-        elif group.pk in rescanned:
-            finding = _build_finding(group, sources, finding.source_queue, finding.since_ms)
+            finding = _build_finding(group, "", context.now_ms)
+        elif group.pk in rescanned or finding.links != _build_links(group):
+            # Regrouping can give the problem's group another key.
+            finding = _build_finding(group, finding.source_queue, finding.since_ms)
         result.findings.append(finding)
     for group_id, ended in previous.items():
         fault = ended.get_identity(context.broker.pk)
@@ -89,12 +83,9 @@ def _clear_outdated_states(scope: Q, now_ms: int) -> None:
         outdated.update(stored_state=GroupState.OPEN)
 
 
-def _build_finding(
-    group: FailureGroup, sources: SourceQueueFinder | None, known_source: str, since_ms: int | None
-) -> Finding:
+def _build_finding(group: FailureGroup, known_source: str, since_ms: int | None) -> Finding:
     scanned = find_scanned_group(group.pk)
-    source = sources.find(scanned) if scanned and sources else None
-    delay_ms = _SOURCE_WAIT_MS if scanned and sources and source is None and not known_source else 0
+    source = find_source_queue(scanned) if scanned else None
     if source is None:
         source = known_source
     count = format_quantity(scanned.count, "message") if scanned and scanned.count else "Messages"
@@ -108,13 +99,17 @@ def _build_finding(
         title=_TITLES[group.state],
         detail=f"{count} failed{where}.{_describe_deploy(group, source)}",
         advice=_ADVICE,
-        links=(("Open group", get_failure_group_url(group.broker_id, group.vhost, group.queue, group.key)),),
+        links=_build_links(group),
         queues=((group.vhost, source),) if source else (),
         source_queue=source,
         messages=scanned.count if scanned else None,
         since_ms=since_ms,
-        delay_ms=delay_ms,
+        delay_ms=0,
     )
+
+
+def _build_links(group: FailureGroup) -> tuple[tuple[str, str], ...]:
+    return (("Open group", get_failure_group_url(group.broker_id, group.vhost, group.queue, group.key)),)
 
 
 def _describe_deploy(group: FailureGroup, source: str) -> str:

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from django.db import transaction
-from django.db.models import QuerySet
 
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
@@ -91,7 +90,6 @@ def update_group_states(scan: Scan) -> None:
     """Mark a scan's groups as new or reopened. A queue's first scan only records which groups exist."""
     place: dict[str, Any] = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
     unclassified = FailureGroup.objects.filter(**place, stored_state="")
-    _restore_resolved_states(unclassified)
     groups = list(scan.groups.filter(count__gt=0).select_related("group").defer("sealed", "trend"))
     if before := ScanBaseline.objects.filter(**place).first():
         is_continuous = before.is_complete and (before.is_empty or scan.previous_ms == before.scanned_ms)
@@ -109,7 +107,6 @@ def update_group_states(scan: Scan) -> None:
 def update_collected_group_states(scan: Scan, failures: Mapping[int, Sequence[Arrival]]) -> None:
     """Mark a collected queue's groups as new or reopened. Each failure is seen once, so nothing has to be estimated."""
     unclassified = FailureGroup.objects.filter(scanned__scan=scan, stored_state="")
-    _restore_resolved_states(unclassified)
     numbers = [number for number, arrivals in failures.items() if arrivals]
     for scanned in scan.groups.filter(number__in=numbers).select_related("group").defer("sealed", "trend"):
         group = scanned.group
@@ -119,14 +116,6 @@ def update_collected_group_states(scan: Scan, failures: Mapping[int, Sequence[Ar
         elif group.state == GroupState.RESOLVED and max(times) > group.state_ms:
             group.change_state(GroupState.REOPENED, max(group.state_ms, min(times)), GroupEvent.Kind.REOPENED)
     unclassified.update(stored_state=GroupState.OPEN)
-
-
-def _restore_resolved_states(unclassified: QuerySet[FailureGroup]) -> None:
-    for group in unclassified.filter(events__kind=GroupEvent.Kind.RESOLVED).distinct():
-        # Regrouping has copied the history of the messages' former group.
-        last = group.events.filter(kind__in=_STATE_EVENTS).latest("at_ms", "pk")
-        if last.kind == GroupEvent.Kind.RESOLVED:
-            group.change_state(GroupState.RESOLVED, last.at_ms)
 
 
 def _update_state(scanned: ScanGroup, comparison: _Comparison) -> None:

@@ -1,4 +1,4 @@
-"""Groups failed messages by source queue, reason, message type, exception and listener.
+"""Groups failed messages by source queue, reason, message type, job name, exception and listener.
 
 Variable parts of the exception text, such as IDs and dates, are ignored. Group keys are stored with their notes and
 history. If a change gives some messages another key, increase `VERSION`.
@@ -12,16 +12,14 @@ from hashlib import blake2b
 from typing import Final
 
 from brokers.messages.content.decoding.values import encode_json
+from brokers.messages.content.source.failure_site import FailureSite
 from brokers.rabbitmq.amqp.properties import get_text_property
-from brokers.rabbitmq.dead_letters.deaths import DEATH, FAILED_IN
-from brokers.rabbitmq.libraries import Failure, find_origin, read_failure, read_message
+from brokers.rabbitmq.libraries import Failure
 from brokers.rabbitmq.libraries.base import Message
-from brokers.rabbitmq.libraries.catalog import is_delay_queue
-from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, MappedValues
+from brokers.rabbitmq.libraries.mapping import MappedValues
 from brokers.rabbitmq.libraries.traces import LONGEST
 
-VERSION: Final = 5
-_QUEUE, _REASON = b"x-first-death-queue", b"x-first-death-reason"
+VERSION: Final = 6
 _COMPRESSED: Final = {b"\x1f\x8b": "gzip", b"\x28\xb5\x2f\xfd": "zstd", b"\x78\x9c": "zlib"}
 _WORD: Final = re.compile(r"[^\W\d_]+(?:['’-][^\W\d_]{2,})*")
 _MOST_WORDS_IN_NAME: Final = 4
@@ -64,39 +62,17 @@ class Group:
     listener: str = ""
 
 
-def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped: MappedValues = NOT_MAPPED) -> Group:
-    """Determine why a message failed, and return the group of messages with that cause. Never raises.
-
-    If the body is in a format other than JSON, pass its decoded value as `decoded`.
-    """
-    return read_group_and_failure(properties, body, decoded, mapped)[0]
-
-
-def read_group_and_failure(
-    properties: bytes, body: bytes, decoded: object, mapped: MappedValues
-) -> tuple[Group, Failure]:
-    """Return a message's group, and the failure that the message records without the mapped values."""
-    message = read_message(properties, body, decoded)
-    queue, reason = message.get_text(_QUEUE), message.get_text(_REASON)
-    if FAILED_IN in message.headers and DEATH not in message.headers:
-        reason, _, queue = message.get_text(FAILED_IN).partition(":")
-    elif reason != "rejected" or b"expired" in message.headers.get(DEATH, b""):
-        # After a retry, the first rejection can be an upstream message's.
-        origin = find_origin(message, with_history=False)
-        if origin is not None or is_delay_queue(queue):
-            queue, reason = (origin.queue, origin.reason) if origin else ("", "")
-    failure = read_failure(message)
-    return group_failure(message, failure, queue, reason, mapped), failure
-
-
-def group_failure(message: Message, failure: Failure, queue: str, reason: str, mapped: MappedValues) -> Group:
-    """Return the group of a message that failed in `queue`, and was dead-lettered for `reason`."""
+def compute_group(message: Message, failure: Failure, site: FailureSite, job_name: str, mapped: MappedValues) -> Group:
+    """Return the group of the messages with the same cause. Never raises."""
     failure = mapped.apply_to_failure(failure)
     cause = failure if failure.evidence else find_invalid_json(message) or failure
+    message_type = clean_type_name(failure.message_type[:LONGEST])
+    if job_name == message_type:
+        job_name = ""
     return build_failure_group(
-        (mapped.source_queue or queue or failure.source)[:LONGEST],
-        reason,
-        " · ".join(filter(None, (clean_type_name(failure.message_type[:LONGEST]), mapped.group_by))),
+        (mapped.source_queue or site.queue)[:LONGEST],
+        site.reason,
+        " · ".join(filter(None, (message_type, job_name, mapped.group_by))),
         cause.exception[:LONGEST],
         _hide_names(normalize_exception_text(cause.message[:LONGEST]), message.body, message.decoded),
         cause.evidence,

@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from django.db import models
 
+from brokers.jobs.models import Job
 from brokers.registry.models import Broker
 
 MAX_HEADER_PATH = 500
@@ -131,3 +132,13 @@ class ReplayChoice(models.Model):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "vhost", "queue", "subject"], name="replay_choice"),
         ]
+
+
+class JobGrouping(models.Model):
+    """What group keys depended on when an unfinished job was created. See `job_grouping`."""
+
+    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, related_name="+")
+    version = models.PositiveSmallIntegerField()
+    topology = models.BinaryField()
+    # The paths of the queue's failure mapping. The list is empty if it had none, and null if that is unknown.
+    mapping = models.JSONField(null=True)

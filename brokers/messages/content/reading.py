@@ -5,8 +5,9 @@ they publish the original bytes.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from itertools import product
 from typing import Any, Final
 
 from django.utils.functional import cached_property
@@ -16,11 +17,19 @@ from brokers.messages.content.decoding.body import Body, BodyForm, decode_body
 from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.decoding.values import Binary, encode_json
 from brokers.messages.content.failure_details import FailureDetails, extract_failure_details
-from brokers.messages.content.grouping import Group, compute_group, read_group_and_failure, split_by_listener
+from brokers.messages.content.grouping import VERSION, Group, compute_group, split_by_listener
 from brokers.messages.content.masking.message import MaskedMessage, mask_message
 from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.masking.values import mask_text
 from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
+from brokers.messages.content.source.claims import read_claims
+from brokers.messages.content.source.failure_site import (
+    FailureSite,
+    build_source_finders,
+    find_failure_site,
+    read_version_5_site,
+)
+from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.content.text_search import build_search_variants
 from brokers.messages.errors import MaskedExportError
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -28,10 +37,13 @@ from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from brokers.rabbitmq.dead_letters.deaths import Origin
-from brokers.rabbitmq.libraries import Failure, find_origin, read_message
+from brokers.rabbitmq.libraries import Failure, find_origin, read_failure, read_message
+from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.libraries.catalog import TYPE_HEADERS
+from brokers.rabbitmq.libraries.job_names import read_job_name
 from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
 from brokers.rabbitmq.libraries.traces import find_listener
+from brokers.topology.stored import load_packed_topology
 
 __all__ = [
     "MASK",
@@ -54,6 +66,9 @@ MASKED_EXPORT: Final = (
 _TYPE_HEADERS: Final = tuple(dict.fromkeys((b"type", *TYPE_HEADERS, b"messageType", b"X-Protobuf-Message")))
 _SOURCE_QUEUE: Final = b"x-first-death-queue"
 _HINT_HEADERS: Final = frozenset((*_TYPE_HEADERS, _SOURCE_QUEUE))
+# The last grouping version that knew neither the topology nor job names.
+_LAST_HEADER_VERSION: Final = 5
+_MAX_FORMER_SOURCES: Final = 20
 # An export's batch ends at either limit.
 _BATCH_MESSAGES, _BATCH_S = 500, 1.0
 
@@ -68,13 +83,19 @@ class ContentReader:
     settings: ContentSettings = ContentSettings()  # noqa: RUF009 - immutable
     queue: str = ""
     is_revealed: bool = False
-    # The broker's ID and the vhost, if the reader has to find source queues.
-    place: tuple[int, str] | None = None
+    # The vhost's packed topology. Without it, only a message's headers can name its source queue.
+    topology: bytes = field(default=b"", repr=False)
+    # An earlier version gives the keys by which an unfinished job selects its messages.
+    grouping_version: int = VERSION
 
     @property
     def version(self) -> str:
-        """A version string that changes whenever a masking rule or schema changes."""
-        return self.settings.version
+        """A version string that changes whenever a masking rule or schema changes, and once the topology is known."""
+        return f"{self.settings.version}.t" if self.topology else self.settings.version
+
+    @property
+    def source_finders(self) -> tuple[SourceFinder, ...]:
+        return build_source_finders(self.topology, self.queue)
 
     @property
     def has_masking_rules(self) -> bool:
@@ -124,7 +145,7 @@ def load_content_reader(queue: str = "") -> ContentReader:
 
 def load_queue_reader(broker_id: int, vhost: str, queue: str) -> ContentReader:
     """Like `load_content_reader`, for a caller that needs group keys, source queues or the analysis version."""
-    return ContentReader(load_settings(), queue, place=(broker_id, vhost))
+    return ContentReader(load_settings(), queue, topology=load_packed_topology(broker_id, vhost))
 
 
 def iter_with_reader[T](messages: Iterable[T], reader: ContentReader) -> Iterator[tuple[T, ContentReader]]:
@@ -185,12 +206,12 @@ class Content:
 
         Mapped values and the listener aside, the key is computed before masking, so masking rules don't change it.
         """
-        return self._split_by_listener(self._unmasked_cause[0]).key
+        return self._split_by_listener(self._unmasked_group).key
 
     @cached_property
     def listener(self) -> str:
         """The listener that the masked stack trace names, if any."""
-        found = find_listener(self.mapped_values.failure.trace or self._unmasked_cause[1].trace)
+        found = find_listener(self.mapped_values.failure.trace or self._failure.trace)
         return find_listener(self.failure_details.trace) if found and self.masked_value_count else found
 
     def _split_by_listener(self, group: Group) -> Group:
@@ -200,10 +221,20 @@ class Content:
     def failure_group(self) -> Group:
         """The failure group that this message belongs to, with personal data masked in its description."""
         if not self.masked_value_count:
-            return self._split_by_listener(self._unmasked_cause[0])
-        message = self.masked_message
-        group = compute_group(message.properties, message.body, self.body.value, self.mapped_values)
+            return self._split_by_listener(self._unmasked_group)
+        message = _read_for_grouping(self.masked_message, self.body.value)
+        failure = read_failure(message)
+        site = self._site
+        # Unless the broker has such a queue, its name is only text from the message.
+        if site.queue not in self._reader.source_finders[0].paths.topology.queues:
+            site = self._find_site(message, failure)
+        group = compute_group(message, failure, site, read_job_name(message), self.mapped_values)
         return replace(self._split_by_listener(group), key=self.group_key)
+
+    @property
+    def unmasked_source_queue(self) -> str:
+        """The queue in which the message failed, or an empty string. Pages show the failure group's instead."""
+        return self._unmasked_group.source_queue
 
     @property
     def failure_details(self) -> FailureDetails:
@@ -211,14 +242,33 @@ class Content:
         body = self.body
         if not self.masked_value_count and body.form is BodyForm.JSON and body.data == self._original.body:
             # Grouping has read the same data.
-            return FailureDetails(*self.mapped_values.apply_to_failure(self._unmasked_cause[1])[:3])
+            return FailureDetails(*self.mapped_values.apply_to_failure(self._failure)[:3])
         message = self.masked_message
         return extract_failure_details(message.properties, message.body, body.value, self.mapped_values)
 
-    def list_former_group_keys(self) -> set[str]:
-        """Return the message's group keys without its queue's failure mapping, its listener, or both."""
-        unmapped = compute_group(*self._get_parts_for_grouping())
-        return {unmapped.key, self._split_by_listener(unmapped).key, self._unmasked_cause[0].key}
+    def list_former_group_keys(self) -> dict[str, bool]:
+        """Return the keys that the message may have had before, and for each, whether only its source queue differs.
+
+        The other keys are those of broader groups, without the failure mapping, the job name or the listener.
+        """
+        message = self._message
+        sites = {
+            self._site,
+            read_version_5_site(message, self._failure),
+            find_failure_site(message, build_source_finders(b"", self._reader.queue)),
+        }
+        if not self._site.queue:
+            # The source may have been known until another queue began to fit too.
+            names = self._reader.source_finders[0].list_possible_sources(read_claims(message))
+            sites |= {self._site._replace(queue=name) for name in sorted(names)[:_MAX_FORMER_SOURCES]}
+        keys = {}
+        for site, job_name, mapped in product(sites, {self._job_name, ""}, {self.mapped_values, NOT_MAPPED}):
+            group = compute_group(message, self._failure, site, job_name, mapped)
+            keys[group.key] = keys[self._split_by_listener(group).key] = False
+        for site in sites:
+            group = compute_group(message, self._failure, site, self._job_name, self.mapped_values)
+            keys[self._split_by_listener(group).key] = True
+        return keys
 
     @cached_property
     def mapped_values(self) -> MappedValues:
@@ -231,12 +281,12 @@ class Content:
 
     @cached_property
     def unmasked_origin(self) -> Origin | None:
-        """Where the message was published and where it failed. Use this for routing, never for display."""
+        """Where the headers say that the message was published. Use this for routing, never for display."""
         return self._find_origin(self._original)
 
     @property
     def origin(self) -> Origin | None:
-        """Where the message was published and where it failed, with personal data masked."""
+        """Where the headers say that the message was published, with personal data masked."""
         return self._find_origin(self.masked_message) if self.masked_value_count else self.unmasked_origin
 
     def _find_origin(self, raw: RawMessage) -> Origin | None:
@@ -291,13 +341,35 @@ class Content:
         return mask_message(self._original, self._decoded_body, self._reader.settings.rules)
 
     @cached_property
-    def _unmasked_cause(self) -> tuple[Group, Failure]:
-        return read_group_and_failure(*self._get_parts_for_grouping(), self.mapped_values)
-
-    def _get_parts_for_grouping(self) -> tuple[bytes, bytes, object]:
-        body = self._original.body
+    def _message(self) -> Message:
         # Grouping decodes a plain JSON object only if it has to.
-        return self._original.properties, body, None if body.startswith(b'{"') else self._decoded_body.value
+        is_plain = self._original.body.startswith(b'{"')
+        return _read_for_grouping(self._original, None if is_plain else self._decoded_body.value)
+
+    @cached_property
+    def _failure(self) -> Failure:
+        return read_failure(self._message)
+
+    @cached_property
+    def _site(self) -> FailureSite:
+        return self._find_site(self._message, self._failure)
+
+    def _find_site(self, message: Message, failure: Failure) -> FailureSite:
+        if self._reader.grouping_version <= _LAST_HEADER_VERSION:
+            return read_version_5_site(message, failure)
+        return find_failure_site(message, self._reader.source_finders)
+
+    @property
+    def _job_name(self) -> str:
+        return "" if self._reader.grouping_version <= _LAST_HEADER_VERSION else read_job_name(self._message)
+
+    @cached_property
+    def _unmasked_group(self) -> Group:
+        return compute_group(self._message, self._failure, self._site, self._job_name, self.mapped_values)
+
+
+def _read_for_grouping(raw: RawMessage, decoded: object) -> Message:
+    return read_message(raw.properties, raw.body, decoded, raw.exchange, raw.routing_key)
 
 
 def validate_message_is_unmasked(message: RawMessage) -> RawMessage:

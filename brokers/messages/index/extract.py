@@ -17,6 +17,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import ORIGIN_HEADERS, REPLAYS, Origin
+from brokers.rabbitmq.libraries.base import build_queue_origin
 from brokers.rabbitmq.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
 
 # Increase this when the analysis changes, so that stored scans are analyzed again.
@@ -113,8 +114,10 @@ def _extract_batch(reader: ContentReader, messages: Sequence[RawMessage]) -> lis
 
 def _build_routes(content: Content) -> tuple[Route | None, Route | None]:
     """Return the real route and the masked one."""
-    route = _build_route(content.unmasked_origin)
-    shown = _build_route(content.origin) if content.masked_value_count else route
+    route = _build_route(content.unmasked_origin, content.unmasked_source_queue, content)
+    shown = route
+    if content.masked_value_count:
+        shown = _build_route(content.origin, content.unmasked_source_queue, content)
     if route is not None and route != shown:
         masked_key = shown.routing_key if shown else MASK.encode()
         route = Route(route.exchange, route.routing_key, route.queue, masked_key, route.has_exchange)
@@ -222,8 +225,9 @@ def is_short_text(text: str) -> bool:
     return len(text) <= _MAX_KEY_FIELD_TEXT and text.isprintable()
 
 
-def _build_route(origin: Origin | None) -> Route | None:
-    return Route(origin.exchange, origin.routing_key, origin.queue, None, origin.has_exchange) if origin else None
+def _build_route(origin: Origin | None, queue: str, content: Content) -> Route | None:
+    origin = origin or build_queue_origin(queue, content.masked_message.routing_key)
+    return Route(origin.exchange, origin.routing_key, queue, None, origin.has_exchange) if origin else None
 
 
 def _read_replay_count(properties: bytes) -> int:

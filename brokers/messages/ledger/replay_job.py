@@ -10,6 +10,7 @@ from django.db.models import Q, QuerySet
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job, JobState
+from brokers.messages.content.job_grouping import save_job_grouping
 from brokers.messages.ledger.attachment import Attachment, save_attachment
 from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec, serialize_replay_spec
 from brokers.messages.ledger.state import load_state
@@ -90,6 +91,8 @@ def start_replay(
     )
     if attachment is not None:
         save_attachment(job, attachment)
+    if spec.select.groups or spec.select.source_queue:
+        save_job_grouping(job, broker.pk, spec.vhost, spec.queue)
     return job
 
 

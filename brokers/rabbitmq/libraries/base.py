@@ -31,7 +31,7 @@ class Failure(NamedTuple):
     """What a message records about its failure. Each part is empty if unknown.
 
     - `evidence` names the headers or body fields that hold the exception.
-    - `source` names the consumer, for libraries that don't record its queue.
+    - `consumer` is the library's own name for the consumer, which need not be a queue's.
     """
 
     exception: str = ""
@@ -39,7 +39,7 @@ class Failure(NamedTuple):
     trace: str = ""
     evidence: tuple[str, ...] = ()
     message_type: str = ""
-    source: str = ""
+    consumer: str = ""
 
 
 @dataclass(slots=True)

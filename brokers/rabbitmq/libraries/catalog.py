@@ -16,6 +16,7 @@ from brokers.rabbitmq.libraries import (
     dramatiq,
     easynetq,
     generic,
+    job_names,
     masstransit,
     moleculer,
     nameko,
@@ -70,6 +71,7 @@ MARKER_HEADERS: Final = frozenset(name for library in LIBRARIES for name in libr
 REPLAY_HEADERS: Final = MARKER_HEADERS.union(*(library.other_headers for library in LIBRARIES))
 _HEADERS: Final = REPLAY_HEADERS.union(
     *(EXCEPTION_HEADERS, MESSAGE_HEADERS, TRACE_HEADERS, TYPE_HEADERS, FAILURE_TIME_HEADERS, SEND_TIME_HEADERS),
+    job_names.HEADERS,
     ORIGIN_HEADERS | {DEATHS, FAILED_IN, REPLAYS, SENT_BY, SENT_TO},
 )
 _ZERO: Final = re.compile(rb"[bBsuIilL]\0+")

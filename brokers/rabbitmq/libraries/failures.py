@@ -59,7 +59,7 @@ def read_failure(message: Message) -> Failure:
         or own.message_type
         or (get_text_property(message.properties, "type") or b"").decode(errors="replace")
     )
-    return complete_failure(Failure(*failure[:4], kind, own.source))
+    return complete_failure(Failure(*failure[:4], kind, own.consumer))
 
 
 def _read_error_headers(message: Message) -> Failure | None:
@@ -76,7 +76,7 @@ def find_origin(message: Message, *, with_history: bool = True) -> Origin | None
     A consumer's rejection counts first, then the library's record, then any other dead-lettering. `with_history`
     includes the dead-letterings from before Warren last published the message.
 
-    This is a guess for display. A replay also checks the headers against the topology.
+    This is only what the headers claim. `SourceFinder` checks the claim against the topology.
     """
     origin = _choose_origin(message, with_history=with_history)
     return origin and restore_original_route(origin, message)

@@ -13,13 +13,9 @@ from brokers.messages.index.index import GroupSummary, load_summary
 from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
 from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import Scan, ScanGroup
-from brokers.metrics.series.metrics import Kind
 from brokers.notifications.text.exceptions import format_exception
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import is_failing_work
-from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
-from brokers.registry.details import decode_queue_detail
-from brokers.registry.models import BrokerObject
 from dashboard.accounts.rights import Permission, Rights
 
 # Messages fail for a while before the failures become a problem.
@@ -50,7 +46,6 @@ class FailureReader:
     def __init__(self, rights: Rights) -> None:
         self._rights = rights
         self._is_readable = cache(_is_readable)
-        self._find_only_source = cache(_find_only_source)
 
     def list_failures(self, problems: Sequence[Problem], since_ms: int) -> tuple[Failure, ...]:
         """Return the failure groups of a problem or a queue's incident: current before old, and new before known."""
@@ -80,7 +75,7 @@ class FailureReader:
         summary = _decrypt_summary(scanned)
         if summary is None or not queue:
             return False
-        return queue in {scanned.scan.queue, summary.source_queue or self._find_only_source(scanned.scan)}
+        return queue in {scanned.scan.queue, summary.source_queue}
 
     def _build_failure(self, scanned: ScanGroup, *, may_peek: bool) -> Failure:
         scan = scanned.scan
@@ -104,12 +99,3 @@ def _is_readable(scan: Scan, _version: str) -> bool:
     except ScanUnavailableError:
         return False
     return True
-
-
-def _find_only_source(scan: Scan) -> str:
-    queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
-    encoded = queues.filter(name=scan.queue).order_by("-first_seen_ms").values_list("detail", flat=True).first()
-    sources = decode_queue_detail(bytes(encoded or b"")).dead_letters_of
-    if not sources:
-        return derive_work_queue_name(scan.queue)
-    return sources[0] if len(sources) == 1 else ""

@@ -6,11 +6,12 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.content.grouping import Group, compute_group, normalize_exception_text
+from brokers.messages.content.grouping import Group, normalize_exception_text
 from brokers.rabbitmq.amqp.properties import encode_properties
 from brokers.rabbitmq.amqp.raw_message import message_from_json
 from tests.brokers.messages.strategies import properties, seeded
 from tests.support.cases import all_cases
+from tests.support.messages.groups import compute_group
 
 DIED = {"x-first-death-queue": "orders", "x-first-death-reason": "rejected"}
 SPRING = """org.springframework.amqp.rabbit.support.ListenerExecutionFailedException: Listener threw exception

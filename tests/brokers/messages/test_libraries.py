@@ -3,16 +3,17 @@
 import base64
 from typing import Any
 
+import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.messages.content.failure_details import extract_failure_details
 from brokers.messages.content.failure_time import read_failure_time
-from brokers.messages.content.grouping import compute_group
-from brokers.rabbitmq.amqp.properties import NONE
+from brokers.rabbitmq.amqp.properties import NONE, Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import message_from_json
 from tests.brokers.messages.strategies import seeded
 from tests.support.cases import all_cases
+from tests.support.messages.groups import compute_group
 
 NOON = 1_714_564_800  # 2024-05-01 12:00 UTC
 STAMPS = "Symfony\\Component\\Messenger\\Stamp\\"
@@ -60,7 +61,7 @@ def envelope(*errors: str) -> bytes:
 def test_last_failure_is_read_from_a_symfony_message(encoded: Any) -> None:
     body = encoded(envelope("Earlier error", 'SMTP für "a"; is down'))
     found = compute_group(NONE, body)
-    assert (found.title, found.source_queue) == ("MailError: SMTP für …; is down", "async")
+    assert (found.title, found.source_queue) == ("MailError: SMTP für …; is down", "")
     assert found.message_type == "App\\Message\\Order"
     assert extract_failure_details(NONE, body) == (
         "App\\MailError",
@@ -88,7 +89,10 @@ def test_failure_time_is_read_from_the_client_librarys_data(headers: dict[str, A
 
 
 def test_cause_is_read_from_a_decoded_body() -> None:
-    found = compute_group(NONE, b"\x81", {"error": {"type": "Timeout", "message": "No answer in 5 s"}, "blob": b"\xff"})
+    found = compute_group(
+        encode_properties(Properties(content_type=b"application/msgpack")),
+        msgspec.msgpack.encode({"error": {"type": "Timeout", "message": "No answer in 5 s"}, "blob": b"\xff"}),
+    )
     assert found.title == "Timeout: No answer in … s"
 
 

@@ -11,7 +11,6 @@ from typing import Any
 from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.content.grouping import compute_group
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.store import storage
@@ -22,6 +21,7 @@ from dashboard.integrations.mcp.write_tools import purge_queue, replay_messages
 from dashboard.management.commands.replay import Command
 from tests.common.confirmations.race import QUEUE, Case, Scene
 from tests.support.messages.dead_letters import run_job_inline
+from tests.support.messages.groups import compute_group
 from tests.support.waiting import wait_until
 from tests.support.warren.pages import Page
 

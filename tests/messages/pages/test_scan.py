@@ -2,7 +2,6 @@
 
 import pytest
 
-from brokers.messages.content import grouping
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.reading.peek import filtering as scanning
 from brokers.messages.reading.peek.filtering import (
@@ -21,6 +20,7 @@ from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from tests.support.messages.dead_letters import register_test_broker
+from tests.support.messages.groups import compute_group
 from tests.support.messages.peeks import build_amqp_address, declare_and_fill
 from tests.support.rabbitmq.brokers import TestBroker
 
@@ -95,7 +95,7 @@ def test_scan_leaves_messages_in_the_queue(broker: TestBroker, vhost: str) -> No
     (group,) = found.groups
     assert (group.count, found.peek.count, len(found.messages)) == (300, 300, 20)
     assert [one.raw.body for one in peek_queue(here, vhost, "dlq", 1000).messages] == bodies
-    assert group.key == grouping.compute_group((first := _delivery(found.messages[0])).properties, first.body).key
+    assert group.key == compute_group((first := _delivery(found.messages[0])).properties, first.body).key
     # Filter by text and request the second page.
     found = peek_and_group_messages(here, vhost, "dlq", 1000, which=PeekFilter("29", skip=3, keep=5))
     assert (found.peek.count, found.matching, found.groups[0].count) == (300, 13, 13)

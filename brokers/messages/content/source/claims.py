@@ -20,7 +20,8 @@ from brokers.rabbitmq.dead_letters.deaths import (
     parse_deaths_newest_first,
 )
 from brokers.rabbitmq.libraries import generic
-from brokers.rabbitmq.libraries.base import Message
+from brokers.rabbitmq.libraries.base import Message, build_queue_origin
+from brokers.rabbitmq.libraries.catalog import is_delay_queue
 from brokers.rabbitmq.libraries.failures import (
     find_library_record,
     find_origin,
@@ -65,7 +66,7 @@ def read_claims(message: Message) -> Claims:
     is_plain_rejection = record is None and len(deaths) == 1 and deaths[0].reason != "expired"
     return Claims(
         arrival=(message.exchange, message.routing_key),
-        origin=deaths[0] if is_plain_rejection else find_origin(message),
+        origin=deaths[0] if is_plain_rejection else find_origin(message) or _read_first_death(message),
         record=record,
         has_recorded_key=any(one.read_origin and one is not generic.LIBRARY for one in message.libraries),
         deaths=deaths,
@@ -75,6 +76,14 @@ def read_claims(message: Message) -> Claims:
         has_replay_id=SENT_BY in message.headers,
         has_replay_count=REPLAYS in message.headers,
     )
+
+
+def _read_first_death(message: Message) -> Origin | None:
+    """Some tools drop `x-death`, which is an array of tables, but keep the text headers next to it."""
+    origin = build_queue_origin(message.get_text(b"x-first-death-queue"), message.routing_key)
+    if origin is None or is_delay_queue(origin.queue):
+        return None
+    return replace(origin, reason=message.get_text(b"x-first-death-reason"))
 
 
 def _read_deaths(message: Message, header: bytes) -> tuple[Origin, ...]:

@@ -1,4 +1,4 @@
-"""Finds the one queue in which a message failed. The replay job, its dry run and the dialogs all use this answer."""
+"""Finds the one queue in which a message failed. Failure groups, search, ownership and replays all use this answer."""
 
 from dataclasses import dataclass, replace
 from enum import IntEnum
@@ -93,6 +93,16 @@ class SourceFinder:
     def accept_mapped_origin(self, claims: Claims, origin: Origin) -> Source:
         """Return the source that the queue's failure mapping names. The user has vouched for that field."""
         return self._build_source(claims, origin, origin.queue, has_conflict=False)
+
+    def find_failure_site(self, claims: Claims) -> tuple[str, str]:
+        """Return the source queue, and RabbitMQ's reason for dead-lettering the message there."""
+        source = self.check_claims(claims)
+        if not source.has_failed and claims.origin and claims.origin.queue == self._queue:
+            return self._queue, claims.origin.reason  # it is back in its work queue after a retry
+        return source.queue, source.origin.reason if source.origin else ""
+
+    def list_possible_sources(self, claims: Claims) -> set[str]:
+        return self._list_candidates(self.check_claims(claims).origin)
 
     def _check_claims(self, claims: Claims) -> Source:
         source = self._find_failure(claims)

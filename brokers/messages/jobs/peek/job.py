@@ -17,6 +17,7 @@ from brokers.messages.index import store
 from brokers.messages.index.analysis import analyze_scan
 from brokers.messages.index.draft import Draft, get_next_revision
 from brokers.messages.index.index import load_index
+from brokers.messages.index.regrouping import has_outdated_sources
 from brokers.messages.index.removals import exclude_removed_messages_from_scan
 from brokers.messages.index.signals import queue_scanned
 from brokers.messages.index.store import SCAN, build_scan_lock_key, get_scan_jobs
@@ -25,6 +26,7 @@ from brokers.messages.jobs.peek.sources import QueueRead, draft_queue_scan
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, ScanGroup
 from brokers.messages.sending.watch.results import classify_arrivals_in_scan
 from brokers.registry.models import Broker
+from brokers.topology.stored import refresh_stored_topology
 
 # After a failed analysis, requests don't start another one for this long.
 _RETRY_MS: Final = 60_000
@@ -117,6 +119,9 @@ def run_scan(running: RunningJob, read: QueueRead) -> None:
     with _stop_if_discarded(scan, running):
         if not is_resumed:
             store.write_chunk(scan, ScanChunk.Kind.DRAFT, draft_queue_scan(scan, running, read))
+        refresh_stored_topology(broker, scan.vhost, only_if_missing=running.job.is_automatic)
+        if has_outdated_sources(scan):
+            scan.version = ""  # analyze all messages again
         analyze_scan(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), running)
         classify_arrivals_in_scan(scan)
         queue_scanned.send(Scan, scan=scan, job=running.job)

@@ -5,8 +5,8 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Final
 
-from brokers.messages.content.grouping import compute_group
 from brokers.messages.content.source.claims import read_claims
+from brokers.messages.content.source.failure_site import find_failure_site
 from brokers.messages.content.source.finder import Source, SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message
@@ -25,6 +25,7 @@ from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, FIRST_USER, build_origin_headers
 from brokers.rabbitmq.libraries import read_message, records_origin
+from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -81,7 +82,7 @@ class PutBackPreparer:
         arrival = message.exchange, message.routing_key
         if self._sources.is_dead_letter_queue:
             return Source(None, "", arrival)
-        source = self._sources.check_claims(read_claims(read_message(message.properties, message.body, None, *arrival)))
+        source = self._sources.check_claims(read_claims(_read_message(message)))
         return Source(None, "", arrival) if source.has_failed else Source(None, self._queue, source.received)
 
     def _record_changes(self, message: Delivery, source: Source, destination: Destination) -> bytes:
@@ -92,14 +93,20 @@ class PutBackPreparer:
         # A consumer's next rejection replaces the route in x-death.
         if is_rerouted and (source.queue or not records_origin(message.properties)):
             added |= build_origin_headers(*received)
-        if not self._keeps_deaths and (group := compute_group(message.properties, message.body)).reason:
-            added[FAILED_IN] = Field("S", f"{group.reason}:{group.source_queue}".encode())
+        if not self._keeps_deaths:
+            site = find_failure_site(_read_message(message), [self._sources])
+            if site.reason:
+                added[FAILED_IN] = Field("S", f"{site.reason}:{site.queue}".encode())
         user = get_text_property(message.properties, "user_id")
         if user is not None and not self._rules.accepts_user(user):
             added[FIRST_USER] = Field("S", user)
         if not added and b"CC" not in message.properties:
             return message.properties
         return edit_properties(message.properties, drop_headers=_COPIES, set_headers=added)
+
+
+def _read_message(message: Delivery) -> Message:
+    return read_message(message.properties, message.body, None, message.exchange, message.routing_key)
 
 
 class QueueSpace:

@@ -82,7 +82,7 @@ class ReplayFilter:
             headers = ()
         if chosen.routing_key and (origin or message).routing_key != chosen.routing_key.encode():
             return False
-        if chosen.source_queue and chosen.source_queue != (origin.queue if origin else ""):
+        if chosen.source_queue and chosen.source_queue != content.failure_group.source_queue:
             return False
         texts = {name.decode(errors="replace"): format_header_value(field) for name, field in headers}
         if any(texts.get(name) != value for name, value in chosen.headers.items()):

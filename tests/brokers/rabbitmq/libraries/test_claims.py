@@ -1,11 +1,12 @@
 """Headers that are inherited, stale or forged, checked against a topology."""
 
-from brokers.messages.content.grouping import compute_group
+from brokers.messages.content.source.failure_site import find_failure_site
 from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import Target
 from brokers.messages.sending.preparing.outgoing import MessagePreparer
 from brokers.messages.sending.routing.chooser import CONFLICT
 from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.libraries import read_message
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.brokers.rabbitmq.libraries.samples import Sample
 from tests.support.cases import all_cases
@@ -150,7 +151,19 @@ def test_key_is_kept_unasked_if_the_error_route_depends_on_it():
     assert not prepare(PARKED, record, Target("own_queue")).destination.must_keep_key
 
 
-@all_cases("headers", [died(BILLING, LATER) | spring("invoices", "invoice"), died(BILLING, LATER, PRINT)])
-def test_group_does_not_name_the_upstream_queue(headers):
-    message = Sample("print.dlq", headers, "{}", {}).message
-    assert compute_group(message.properties, message.body).source_queue in {"", "print"}
+@all_cases(("place", "headers", "queue", "key"), CASES.values(), ids=CASES)
+def test_group_names_the_queue_that_a_replay_chooses(place, headers, queue, key):
+    name, exchange, arrival_key = place
+    message = read_message(Sample(name, headers, "{}", {}).message.properties, b"{}", None, exchange, arrival_key)
+    assert find_failure_site(message, [SourceFinder(name, TOPOLOGY)]).queue == queue
+
+
+def test_first_death_headers_name_the_source_if_x_death_was_dropped():
+    outgoing = prepare(OWN, {"x-first-death-queue": "print", "x-first-death-reason": "rejected"})
+    assert (outgoing.held, outgoing.destination.queue) == ("", "print")
+
+
+def test_message_that_is_back_after_a_retry_failed_in_its_own_queue():
+    headers = died(LEDGER, ("retry.30s", "expired", "", "retry.30s"))
+    message = read_message(Sample("ledger", headers, "{}", {}).message.properties)
+    assert find_failure_site(message, [SourceFinder("ledger", TOPOLOGY)]) == ("ledger", "rejected")

@@ -6,7 +6,6 @@ import pika
 import pytest
 
 from brokers.core import clock
-from brokers.messages.content.grouping import compute_group
 from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
 from brokers.messages.models import FailureGroup
@@ -17,6 +16,7 @@ from tests.brokers.rabbitmq.libraries.samples import Sample
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_broker, make_user
 from tests.support.messages.dead_letters import Shop
+from tests.support.messages.groups import compute_group
 from tests.support.messages.scans import scan_queue
 from tests.support.warren.pages import signed_in
 

@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.messages.content.failure_time import read_failure_time
-from brokers.messages.content.grouping import compute_group
 from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import Edit, Target
 from brokers.messages.sending.preparing.outgoing import REPLAYS, MessagePreparer, Outgoing
@@ -22,6 +21,7 @@ from tests.brokers.messages.test_groups import DIED, group_of
 from tests.brokers.messages.test_libraries import envelope
 from tests.brokers.rabbitmq.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
 from tests.support.cases import all_cases
+from tests.support.messages.groups import compute_group
 
 
 def prepare(properties: bytes, body: bytes, edit: Edit | None = None) -> Outgoing:
