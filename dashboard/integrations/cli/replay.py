@@ -11,7 +11,7 @@ from dashboard.integrations.cli.arguments import ALLOW_POLICY_HINT
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
 
-# The options that have the same name in the REST API and in ReplayRequest.
+# The options that have the same name in the REST API.
 _FIELDS: Final = (
     "vhost",
     "queue",

@@ -13,7 +13,6 @@ from django.urls import reverse
 
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
-from brokers.messages.ledger.spec import MessageSelection
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
 from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.rabbitmq.errors import BrokerError
@@ -27,8 +26,9 @@ from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError, mar
 from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
-from dashboard.messages.actions.replay_request import DEFAULTS, HeaderChoice, ReplayRequest
-from dashboard.messages.queries.collected import describe_omitted_by_replay, replays_from_archive
+from dashboard.messages.actions.replay_request import DEFAULTS, HeaderChoice
+from dashboard.messages.api.new_replay import parse_replay_fields
+from dashboard.messages.queries.collected import describe_omitted_by_replay
 from dashboard.operations.actions import operations
 
 _SWITCHED_OFF = (
@@ -65,7 +65,7 @@ def replay_messages(
     confirm: str = "",
     *,
     from_archive: bool | None = None,
-    keep_routing_key: bool = DEFAULTS.keep_routing_key,
+    keep_routing_key: bool = DEFAULTS.target.keep_routing_key,
     pause_on_failures: bool = DEFAULTS.pause_on_failures,
     max_backlog: int | None = DEFAULTS.max_backlog,
     allow_policy: bool = DEFAULTS.allow_policy,
@@ -85,21 +85,22 @@ def replay_messages(
     the call with that code only if they agree.
     """
     asker, row = _authorize_write(broker, vhost)
-    chosen = MessageSelection(groups=(group,)) if group else MessageSelection()
-    request = ReplayRequest(
-        vhost,
-        queue,
-        from_archive=replays_from_archive(row.pk, vhost, queue, requested=from_archive),
-        select=chosen,
-        allow_policy=allow_policy,
-        keep_routing_key=keep_routing_key,
-        pause_on_failures=pause_on_failures,
-        max_backlog=max_backlog,
-        retry_answers=dict.fromkeys(doesnt_retry or (), "no"),
-        header_edits=header_edits or {},
-    )
     with _convert_to_tool_call_error(asker, row):
-        access = authorize_replay(asker.actor, row, request, "start" if confirm else "dry_run")
+        request = parse_replay_fields(
+            asker.rights,
+            broker_id=row.pk,
+            vhost=vhost,
+            queue=queue,
+            inbox=from_archive,
+            filters={"groups": [group]} if group else None,
+            allow_policy=allow_policy,
+            keep_routing_key=keep_routing_key,
+            pause_on_failures=pause_on_failures,
+            max_backlog=max_backlog,
+            doesnt_retry=doesnt_retry or [],
+            header_edits=header_edits or {},
+        )
+        access = authorize_replay(asker.actor, request, "start" if confirm else "dry_run")
         if not confirm:
             trial = replays.simulate_replay(access, request)
             lines = [
@@ -112,7 +113,7 @@ def replay_messages(
                 trial.lost_if_rejected,
                 *trial.full,
                 *trial.warnings,
-                describe_omitted_by_replay(row.pk, vhost, queue, from_archive=request.from_archive),
+                describe_omitted_by_replay(row.pk, request.spec),
             ]
             lines += [
                 f"- {part.count} would go to {', '.join(part.queues) or 'no queue (they stay in the source)'}"
@@ -122,7 +123,7 @@ def replay_messages(
             lines += _describe_message_changes(trial)
             if trial.examined >= trial.total and not trial.go and not trial.why:
                 return mark_as_untrusted([*lines, "This replay would send no messages."])
-            preview = preview_replay(row, request, trial)
+            preview = preview_replay(request, trial)
             lines.append(preview.undo)
             lines.append(
                 f"At most {format_message_count(preview.losses[0].messages)} will be sent. {preview.warning}".strip()

@@ -3,7 +3,6 @@
 from argparse import Namespace
 from collections.abc import Iterator
 
-import msgspec
 from django.conf import settings
 from django.core.management.base import CommandError
 
@@ -14,19 +13,18 @@ from brokers.messages.ledger.spec import parse_replay_spec
 from brokers.messages.ledger.state import load_state
 from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from brokers.messages.sending.watch.result_warnings import build_script_counts
-from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
+from dashboard.common.confirmations.contract import Consent
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.install.supervisor.start_checks import get_url_of_running_instance
 from dashboard.integrations.cli.output import Json, print_to_stderr
 from dashboard.integrations.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
 from dashboard.messages.actions.replay_authorization import authorize_replay
-from dashboard.messages.actions.replay_confirmation import preview_replay
-from dashboard.messages.actions.replay_request import ReplayRequest
-from dashboard.messages.actions.replays import simulate_replay, start_audited_replay
-from dashboard.messages.queries.collected import describe_omitted_by_replay, replays_from_archive
+from dashboard.messages.actions.replay_request import JobRequest
+from dashboard.messages.actions.replays import start_audited_replay
+from dashboard.messages.api.new_replay import describe_dry_run, parse_replay_fields
+from dashboard.messages.queries.collected import describe_omitted_by_replay
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
 NO_WORKER_AFTER_S = 7.0
@@ -39,29 +37,18 @@ class Command(LocalFlowCommand):
         return run_replay(self, options)
 
     def dry_run(self, options: Namespace, fields: Json) -> Json:
-        actor, (broker, request) = get_command_line_actor(), _build_request(options, fields)
-        access = authorize_replay(actor, broker, request, "dry_run")
-        report = simulate_replay(access, request)
-        preview = preview_replay(broker, request, report)
-        token = issue_confirmation_token(actor, preview)
-        return {
-            **{name: value for name, value in msgspec.to_builtins(report).items() if name not in _FOR_PAGES},
-            "warnings": report.warnings,
-            "redelivery_warning": preview.warning,
-            "undo": preview.undo,
-            "confirmation": token,
-            "collected_note": _describe_collected(broker, request),
-        }
+        answer = describe_dry_run(get_command_line_actor(), _parse_request(options, fields))
+        return {name: value for name, value in answer.items() if name not in _FOR_PAGES}
 
     def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
-        (broker, request), consent = _build_request(options, fields), Consent(options.confirmation)
-        access = authorize_replay(get_command_line_actor(), broker, request, "start")
+        request = _parse_request(options, fields)
+        access = authorize_replay(get_command_line_actor(), request, "start")
         try:
-            job = start_audited_replay(access, request, consent=consent)
+            job = start_audited_replay(access, request, Consent(options.confirmation))
         except jobs.BusyError as error:
             raise CommandError(f"{error} See {_build_replay_url(error.job)}") from error
-        note = _describe_collected(broker, request)
-        return StartedReplay(job.pk, _build_replay_url(job), job.title, note, request.from_archive)
+        note = describe_omitted_by_replay(request.broker.pk, request.spec)
+        return StartedReplay(job.pk, _build_replay_url(job), job.title, note, request.spec.from_archive)
 
     def follow_replay(self, replay_id: int) -> Iterator[Json]:
         job = Job.objects.get(pk=replay_id)
@@ -105,17 +92,11 @@ class Command(LocalFlowCommand):
         )
 
 
-def _describe_collected(broker: Broker, request: ReplayRequest) -> str:
-    return describe_omitted_by_replay(broker.pk, request.vhost, request.queue, from_archive=request.from_archive)
-
-
-def _build_request(options: Namespace, fields: Json) -> tuple[Broker, ReplayRequest]:
-    broker = get_broker_by_name(options.broker)
-    to_broker = None if options.to_broker is None else get_broker_by_name(options.to_broker)
-    fields = {name: value for name, value in fields.items() if name not in {"inbox", "doesnt_retry"}}
-    fields["retry_answers"] = dict.fromkeys(options.doesnt_retry, "no")
-    from_archive = replays_from_archive(broker.pk, fields["vhost"], fields["queue"], requested=options.from_archive)
-    return broker, ReplayRequest(**fields, from_archive=from_archive, to_broker=to_broker)
+def _parse_request(options: Namespace, fields: Json) -> JobRequest:
+    broker_id = get_broker_by_name(options.broker).pk
+    to_broker_id = None if options.to_broker is None else get_broker_by_name(options.to_broker).pk
+    rights = get_command_line_actor().rights
+    return parse_replay_fields(rights, broker_id=broker_id, to_broker_id=to_broker_id, **fields)
 
 
 def _is_worker_offline(job: Job) -> bool:

@@ -2,11 +2,12 @@
 
 import hashlib
 from dataclasses import dataclass, fields, replace
+from typing import cast
 
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.content.source.claims import Address
 from brokers.messages.errors import ReplayError
-from brokers.messages.ledger.spec import Edit, MessageSelection, ReplaySpec, Spec
+from brokers.messages.ledger.spec import HOLD_NONE, Edit, MessageSelection, ReplaySpec, Target, change_options
 from brokers.messages.sending.preparing.header_edits import apply_header_edits, iter_header_paths
 from brokers.messages.sending.preparing.route_lookup import set_up_route
 from brokers.messages.sending.publishing.publisher import PublishStatus, publish_messages
@@ -19,8 +20,8 @@ from dashboard.accounts.audit import ActionRefusedError, AuditedAction, act
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.messages.actions.publish_confirmation import preview_publish
-from dashboard.messages.actions.replay_authorization import ReplayAccess
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_authorization import ReplayAccess, describe_message_options
+from dashboard.messages.actions.replay_request import DEFAULTS, HeaderChoice, JobRequest, build_request
 from dashboard.messages.actions.saved_header_edits import load_header_edits
 
 _NOT_ROUTED = {
@@ -50,30 +51,30 @@ class OriginalMessage:
 
 def build_edit_request(
     broker: Broker, original: OriginalMessage, edited: RawMessage, route: tuple[str, str], *, keep_routing_key: bool
-) -> ReplayRequest:
+) -> JobRequest:
     """Return the replay that publishes the edited message and then removes the original, if that still exists."""
     saved = load_header_edits(broker, original.vhost, original.queue)
     before = dict(iter_header_paths(decode_headers(original.raw.properties) or ()))
     after = dict(iter_header_paths(decode_headers(edited.properties) or ()))
     exchange, key = route
-    request = ReplayRequest(
-        original.vhost,
-        original.queue,
-        to_queue=None if exchange else key,
-        to_exchange=exchange or None,
-        key=key if exchange else None,
+    target = Target("queue", queue=key, keep_routing_key=keep_routing_key)
+    if exchange:
+        target = Target("exchange", exchange=exchange, key=key, masked_key=_mask_routing_key(original, key))
+    spec = change_options(
+        DEFAULTS,
+        vhost=original.vhost,
+        queue=original.queue,
+        target=target,
         first=1,
         select=MessageSelection(digests=(original.digest,)),
         from_archive=original.is_archived,
-        often=True,
-        edit=Edit(edited.properties, edited.body),
-        edited_parts=_list_changes(original.raw, edited),
-        masked_key=_mask_routing_key(original, key) if exchange else None,
-        keep_routing_key=keep_routing_key and not exchange,
-        # A value that the user typed overrides the queue's saved edit.
-        header_edits={path: "keep" for path in saved if before.get(path) != after.get(path)},
+        hold_after=HOLD_NONE,
+        is_edited=True,
     )
-    return request.normalize(broker)
+    # A value that the user typed overrides the queue's saved edit.
+    kept: dict[str, HeaderChoice] = {path: "keep" for path in saved if before.get(path) != after.get(path)}
+    request = build_request(broker, spec, header_choices=kept)
+    return replace(request, edit=Edit(edited.properties, edited.body), edited_parts=_list_changes(original.raw, edited))
 
 
 def _list_changes(original: RawMessage, edited: RawMessage) -> tuple[str, ...]:
@@ -93,7 +94,7 @@ def _mask_routing_key(original: OriginalMessage, key: str) -> str | None:
     return None if shown == key else shown
 
 
-def _restore_for_consumer(message: RawMessage, spec: Spec) -> RawMessage:
+def _restore_for_consumer(message: RawMessage, spec: ReplaySpec) -> RawMessage:
     """Undo a client library's changes to a failed message, and edit its headers. Raises ActionRefusedError."""
     try:
         properties, body = restore_message(read_message(message.properties, message.body))
@@ -101,34 +102,35 @@ def _restore_for_consumer(message: RawMessage, spec: Spec) -> RawMessage:
         raise ActionRefusedError(str(error)) from error
     return replace(
         message,
-        properties=apply_header_edits(properties, spec.header_edits if isinstance(spec, ReplaySpec) else {}),
+        properties=apply_header_edits(properties, spec.header_edits),
         body=body,
     )
 
 
-def _route_copy(broker: Broker, message: Delivery, request: ReplayRequest, done: AuditedAction) -> Address:
-    if request.to_exchange:
-        return request.to_exchange.encode(), (request.key or "").encode()
+def _route_copy(broker: Broker, message: Delivery, spec: ReplaySpec, done: AuditedAction) -> Address:
+    if spec.target.exchange:
+        return spec.target.exchange.encode(), (spec.target.key or "").encode()
 
     def record_declaration(kind: str, name: str) -> None:
         done.add_details(**{f"declared_{kind}": [name]})
 
     try:
-        return set_up_route(broker, request.job_spec, message, record_declaration)
+        return set_up_route(broker, spec, message, record_declaration)
     except ReplayError as error:
         raise ActionRefusedError(error.detail) from error
 
 
 def publish_edited_copy(
-    access: ReplayAccess, original: OriginalMessage, edited: RawMessage, request: ReplayRequest, consent: Consent
+    access: ReplayAccess, original: OriginalMessage, edited: RawMessage, request: JobRequest, consent: Consent
 ) -> None:
     """Publish the edited message and keep the original.
 
     Raises RefusedError, ActionRefusedError, and ConfirmationRequiredError if the target queue is full.
     """
     access.require_scope(request)
-    actor, broker = access.actor, access.broker
-    to = f"exchange {request.to_exchange}" if request.to_exchange else request.to_queue
+    actor, broker = access.actor, request.broker
+    spec = cast("ReplaySpec", request.spec)
+    to = f"exchange {spec.target.exchange}" if spec.target.exchange else spec.target.queue
     intent = {
         "to": to,
         "to_broker_id": broker.pk,
@@ -136,7 +138,7 @@ def publish_edited_copy(
         "digest": original.digest,
         "edited": request.edited_parts,
         "original": "kept",
-        **request.describe_message_options(),
+        **describe_message_options(spec),
     }
     with (
         failures.convert_broker_errors(actor.rights, broker),
@@ -150,9 +152,9 @@ def publish_edited_copy(
             intent=intent,
         ) as done,
     ):
-        message = _restore_for_consumer(edited, request.job_spec)
+        message = _restore_for_consumer(edited, spec)
         delivery = replace(original.delivery, properties=edited.properties, body=edited.body)
-        exchange, key = _route_copy(broker, delivery, request, done)
+        exchange, key = _route_copy(broker, delivery, spec, done)
         copies = [replace(message, routing_key=key)]
         preview = preview_publish(broker, original.vhost, exchange.decode(), copies)
         # The copy's headers can have the time of the replay, so the confirmation is for the edited message.

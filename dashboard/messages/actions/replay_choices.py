@@ -10,7 +10,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Permission
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
 from dashboard.messages.queries.replays.visible_replays import Replay
 from dashboard.messages.queries.selected import ScanSelection
@@ -23,13 +23,14 @@ def load_listener_queue(found: ScanSelection) -> str:
     return listener and load_choice(scan.broker_id, scan.vhost, scan.queue, build_listener_subject(listener))
 
 
-def save_listener_queue(found: ScanSelection, listener: str, replay: ReplayRequest) -> None:
+def save_listener_queue(found: ScanSelection, listener: str, request: JobRequest) -> None:
     """Parking messages, or sending them elsewhere for a test, says nothing about the listener's queue."""
     scan = found.scan
-    is_elsewhere = replay.to_broker not in {None, scan.broker} or replay.target_vhost != scan.vhost
-    queue = "" if not replay.away and replay.target.kind == "own_queue" else replay.to_queue
-    if listener and queue is not None and not is_elsewhere and not is_named_like_dead_letter_queue(queue):
-        save_choice(scan.broker_id, scan.vhost, scan.queue, build_listener_subject(listener), queue)
+    target = request.spec.target
+    if not listener or target is None or target.kind not in {"own_queue", "queue"} or not request.stays_in_vhost:
+        return
+    if not is_named_like_dead_letter_queue(target.queue):
+        save_choice(scan.broker_id, scan.vhost, scan.queue, build_listener_subject(listener), target.queue)
 
 
 def save_retry_answers(actor: Actor, broker: Broker, vhost: str, answers: Mapping[str, str]) -> None:

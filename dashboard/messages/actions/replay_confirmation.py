@@ -3,7 +3,7 @@
 import hashlib
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import msgspec
 
@@ -11,16 +11,16 @@ from brokers.jobs.models import Job
 from brokers.messages.jobs.preview.target_warnings import ASKED_AT_MOST, describe_overflows, find_dropping_limits
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.ledger import MessageOutcome
-from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.ledger.spec import Spec, change_options, parse_replay_spec
 from brokers.messages.sending.preparing.dry_run_report import DryRun
-from brokers.messages.sending.undo.availability import UndoOffer, forecast_undo_space
+from brokers.messages.sending.undo.availability import UndoOffer, check_undo, forecast_undo_space
 from brokers.rabbitmq.errors import ForbiddenError
 from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.messages.queries.replays.undo import describe_duplicate_risk
 
@@ -29,92 +29,67 @@ _PROPERTIES_SIZE = 1024
 _BODY_SIZE = 4096
 
 
-@dataclass(frozen=True, slots=True)
-class ConfirmedReplay:
-    """A replay request, limited to the number of messages that the user confirmed.
+def preview_replay(request: JobRequest, report: DryRun) -> Preview:
+    """Turn a dry run into the preview that the user must confirm.
 
-    `may_overflow` is True if the user was warned that a target queue could overflow, and confirmed anyway.
+    The preview shows how many messages will leave the source, and warns if a full target queue would drop messages.
     """
-
-    request: ReplayRequest
-    may_overflow: bool
-
-
-def preview_replay(broker: Broker, request: ReplayRequest, report: DryRun) -> Preview:
-    """Turn the results of a dry run into the preview that the user must confirm before a replay.
-
-    The preview shows how many messages will leave the source queue, and warns if a full target queue would drop
-    messages.
-    """
-    request = request.normalize(broker)
-    losses = [
-        _build_preview_item_for_source_queue(broker, request, _estimate_max_selected_message_count(request, report))
-    ]
-    if report.full and request.max_backlog is None:
-        losses.append(_build_preview_item_for_full_queues(broker, request))
+    spec = request.spec
+    losses = [_describe_source_loss(request, _estimate_max_count(spec, report))]
+    if report.full and spec.max_backlog is None:
+        losses.append(_describe_overflow_loss(request))
     warning = ""
-    if not request.from_archive and (report.stay or not request.select.selects_all):
+    if not spec.from_archive and (report.stay or not spec.select.selects_all):
         removed_count = report.chosen - sum(stay.count for stay in report.stay)
-        warning = fetch_redelivery_warning(broker, request.vhost, request.queue, removed_count)
-    if request.undo_of is not None:
-        warning = describe_duplicate_risk(Job.objects.get(pk=request.undo_of))
-    offer = forecast_undo(request, report)
-    undo = offer.value if offer else ""
-    return replace(_build_base_preview(broker, request), losses=tuple(losses), warning=warning, undo=undo)
+        warning = fetch_redelivery_warning(request.broker, spec.vhost, spec.queue, removed_count)
+    if spec.undo_of is not None:
+        warning = describe_duplicate_risk(Job.objects.get(pk=spec.undo_of))
+    undo = "" if spec.archives else _forecast_undo(spec, report).value
+    return replace(_build_base_preview(request), losses=tuple(losses), warning=warning, undo=undo)
 
 
-def forecast_undo(request: ReplayRequest, report: DryRun) -> UndoOffer | None:
-    """Refine a normalized request's offer with the size of its messages."""
-    if request.undo is not UndoOffer.AVAILABLE or request.undo_of is not None:
-        return request.undo
-    count = _estimate_max_selected_message_count(request, report)
-    return forecast_undo_space(count, (report.size or _BODY_SIZE) + _PROPERTIES_SIZE, is_replay=not request.away)
+def _forecast_undo(spec: Spec, report: DryRun) -> UndoOffer:
+    if not spec.keeps_undo or spec.undo_of is not None:
+        return check_undo(is_wanted=spec.keeps_undo)
+    size = (report.size or _BODY_SIZE) + _PROPERTIES_SIZE
+    return forecast_undo_space(_estimate_max_count(spec, report), size, is_replay=spec.is_for_consumers)
 
 
-def confirm_replay(actor: Actor, broker: Broker, request: ReplayRequest, consent: Consent) -> ConfirmedReplay:
-    """Check the user's confirmation, and limit the replay to the confirmed number of messages.
+def confirm_replay(actor: Actor, request: JobRequest, consent: Consent) -> tuple[int | None, bool]:
+    """Return the number of messages that the user confirmed, and whether they accepted a target queue's overflow.
 
     Raises ConfirmationRequiredError and ActionRefusedError.
     """
-    allowance = require_confirmation(actor, _build_base_preview(broker, request), consent)
-    limits = (
-        request.first,
-        consent.expected_messages,
-        allowance.get_confirmed_message_count(_build_preview_item_for_source_queue(broker, request, None)),
-    )
+    allowance = require_confirmation(actor, _build_base_preview(request), consent)
+    confirmed = allowance.get_confirmed_message_count(_describe_source_loss(request, None))
+    limits = (request.spec.first, consent.expected_messages, confirmed)
     first = min((limit for limit in limits if limit is not None), default=None)
     if first == 0:
         raise ActionRefusedError(
             "Nothing was started, because the confirmation covers no messages. Start with a new dry run."
         )
-    may_overflow = (
-        bool(consent.token)
-        and allowance.get_confirmed_message_count(_build_preview_item_for_full_queues(broker, request)) is None
-    )
-    return ConfirmedReplay(replace(request, first=first), may_overflow)
+    overflow_limit = allowance.get_confirmed_message_count(_describe_overflow_loss(request))
+    return first, bool(consent.token) and overflow_limit is None
 
 
-def can_replay_overflow_target_queue(broker: Broker, request: ReplayRequest, ready: int | None) -> bool:
-    """Return whether replaying the source queue's ready messages could overflow a target queue.
+def can_overflow_target_queue(request: JobRequest, ready: int | None) -> bool:
+    """Return whether replaying the source queue's `ready` messages could overflow a target queue.
 
-    `ready` is the number of those messages. This function doesn't read them, so it can't tell where they would be
-    routed, and checks every queue that could receive them. Raises BrokerError.
+    This function doesn't read them, so it checks every queue that could receive them. Raises BrokerError.
     """
-    if request.away:
-        return False
-    target, vhost = request.to_broker or broker, request.target_vhost
+    spec = request.spec
     try:
-        topology = fetch_topology(target, vhost)
+        topology = fetch_topology(request.target_broker, spec.target_vhost)
     except ForbiddenError:
         return False  # a dry run would be refused too; the replay itself needs fewer permissions
-    source = request.queue if (target, vhost) == (broker, request.vhost) and not request.from_archive else None
-    names = [name for name in topology.queues if name != source and request.to_queue in {None, name}]
+    source = spec.queue if request.stays_in_vhost and not spec.from_archive else None
+    names = [name for name in topology.queues if name != source and request.target_queue in {None, name}]
     limited = {name: limits for name in names if (limits := find_dropping_limits(topology, name))}
     limits_bytes = any("max-length-bytes" in limits for limits in limited.values())
     if ready is None or limits_bytes or len(limited) > ASKED_AT_MOST:
         return bool(limited)
-    counts = Counter(dict.fromkeys(limited, min(ready, request.first or ready)))
-    return bool(describe_overflows(target, vhost, topology, counts, 0))
+    counts = Counter(dict.fromkeys(limited, min(ready, spec.first or ready)))
+    return bool(describe_overflows(request.target_broker, spec.target_vhost, topology, counts, 0))
 
 
 def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Sequence[tuple[int, int]] | None) -> Preview:
@@ -142,31 +117,31 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
     )
 
 
-def _build_base_preview(broker: Broker, request: ReplayRequest) -> Preview:
-    deletes = request.away == "nowhere"
+def _build_base_preview(request: JobRequest) -> Preview:
     # These change how messages are read and routed, but not how many may be moved, or to which queues.
-    spec = replace(request, allow_policy=False, retry_answers={}).job_spec
+    spec = change_options(request.spec, allow_policy=False, retry_answers={})
     return Preview(
-        DestructiveAction.DELETE_DEAD_LETTERS if deletes else DestructiveAction.REPLAY,
-        (broker,) if request.to_broker is None else (broker, request.to_broker),
+        DestructiveAction.DELETE_DEAD_LETTERS if spec.deletes else DestructiveAction.REPLAY,
+        tuple(dict.fromkeys((request.broker, request.target_broker))),
         [msgspec.to_builtins(spec), hashlib.sha256(msgspec.msgpack.encode(request.attachment)).hexdigest()],
-        f"{'Delete' if deletes else 'Replay'} messages from {request.queue}",
-        typed=request.queue if deletes else "",
+        f"{'Delete' if spec.deletes else 'Replay'} messages from {spec.queue}",
+        typed=spec.queue if spec.deletes else "",
         always=True,
-        is_explicit=not deletes,
+        is_explicit=not spec.deletes,
     )
 
 
-def _estimate_max_selected_message_count(request: ReplayRequest, report: DryRun) -> int:
-    """Return an upper bound on the number of messages that match the replay's filters."""
-    most = min(report.total, request.first or report.total, request.select.count or report.total)
+def _estimate_max_count(spec: Spec, report: DryRun) -> int:
+    """Return an upper bound on the number of messages that match the job's filters."""
+    most = min(report.total, spec.first or report.total, spec.select.count or report.total)
     return min(most, report.chosen) if report.examined >= report.total else most
 
 
-def _build_preview_item_for_source_queue(broker: Broker, request: ReplayRequest, count: int | None) -> Loss:
-    detail = "Archived in Warren." if request.from_archive else "Messages that arrive later stay in the queue."
-    return Loss(broker.name, request.vhost, request.queue, count, detail=detail)
+def _describe_source_loss(request: JobRequest, count: int | None) -> Loss:
+    spec = request.spec
+    detail = "Archived in Warren." if spec.from_archive else "Messages that arrive later stay in the queue."
+    return Loss(request.broker.name, spec.vhost, spec.queue, count, detail=detail)
 
 
-def _build_preview_item_for_full_queues(broker: Broker, request: ReplayRequest) -> Loss:
-    return Loss((request.to_broker or broker).name, request.target_vhost, "Full target queues", None, kind="overflow")
+def _describe_overflow_loss(request: JobRequest) -> Loss:
+    return Loss(request.target_broker.name, request.spec.target_vhost, "Full target queues", None, kind="overflow")

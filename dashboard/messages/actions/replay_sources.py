@@ -14,22 +14,25 @@ from django.http import QueryDict
 from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.index.archived import count_damaged_messages
 from brokers.messages.index.segments import iter_messages
-from brokers.messages.index.selection import SelectedMessages, Selection
-from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages
+from brokers.messages.index.selection import SelectedMessages, Selection, select_messages
+from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages, find_latest_scan
+from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.jobs.preview.dry_run import forecast_replay_without_reading
+from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.jobs.sources.queue_source import describe_replay_refusal
+from brokers.messages.ledger.spec import ReplaySpec, Spec
 from brokers.messages.reading.read_decision import decide_read
 from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.messages.sending.preparing.selection_filter import ReplayFilter
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
+from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_authorization import ReplayAccess
-from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
-from dashboard.messages.actions.scan_selections import limit_to_selection
+from dashboard.messages.actions.replay_request import JobRequest, check_source_and_target
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, is_archive_requested, read_param
 
@@ -57,28 +60,20 @@ class ReplaySource:
         """Return how many damaged messages may belong to the selection, which can't include them."""
         return count_damaged_messages(self.found.scan) if self.found else 0
 
-    def limit_request(self, request: ReplayRequest) -> ReplayRequest:
-        """Resolve the request's filters to scanned messages, if a scan is used. Raises ScanUnavailableError."""
-        request = replace(request, often=request.often or self.is_explicit)
-        if self.found is None:
-            return request
-        return replace(limit_to_selection(request, self.found.scan, _apply_filters(self.found, request)), first=None)
+    def select_messages(self, spec: Spec) -> ScanSelectionSummary | None:
+        """Resolve a job's filters to scanned messages, if a scan is used. Raises ScanUnavailableError."""
+        return None if self.found is None else ScanSelectionSummary(self.found.scan, _apply_filters(self.found, spec))
 
-    def preview(self, access: ReplayAccess, request: ReplayRequest) -> DryRun:
-        """Raises the same errors as starting the replay."""
-        if self.is_free_to_read:
-            return replays.refresh_dry_run(access, request)
-        if self.found is None:
-            request, _ = replays.check_replay(access, request)
-            target = request.to_broker or access.broker
-            why = "No messages were read." if self.ready else ""
-            with convert_broker_errors(access.actor.rights, target):
-                return forecast_replay_without_reading(
-                    request.job_spec, access.broker, (target, request.target_vhost), self.ready, why
-                )
-        if not request.away:
+    def preview(self, access: ReplayAccess, request: JobRequest) -> DryRun:
+        """Raises the same errors as starting the job."""
+        if self.found and request.spec.target:
             record_scan_view_in_audit_log(access.actor, self.found.scan)
-        return replays.forecast_replay_from_stored_scan(access, request)
+        if self.has_preview:
+            return replays.refresh_dry_run(access, request)
+        why = "No messages were read." if self.ready else ""
+        with replays.handle_request(access, request):
+            check_source_and_target(access.actor.rights, request)
+            return forecast_replay_without_reading(request.spec, request.broker, request.target_broker, self.ready, why)
 
 
 def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> ReplaySource:
@@ -89,12 +84,13 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
         return _choose_source_for_selection(find_selected_messages(rights, broker, params))
     if is_archive_requested(params):
         return ReplaySource(is_free_to_read=True)
-    request = ReplayRequest(read_param(params, "vhost"), read_param(params, "name"))
+    spec = ReplaySpec(read_param(params, "vhost"), read_param(params, "name"))
+    request = JobRequest(broker, spec, broker)
     request.validate()
     with convert_broker_errors(rights, broker):
-        ready = check_source_and_target(rights, broker, request)
-        info, plan = decide_read(broker, request.vhost, request.queue, 1, allow_policy=True)
-    if refusal := describe_replay_refusal(plan, info.facts, request.queue):
+        ready = check_source_and_target(rights, request)
+        info, plan = decide_read(broker, spec.vhost, spec.queue, 1, allow_policy=True)
+    if refusal := describe_replay_refusal(plan, info.facts, spec.queue):
         raise ActionRefusedError(refusal)
     if ready is None:
         ready = info.facts.ready or 0
@@ -110,6 +106,17 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
     if "include_unscanned" in params:
         found = None
     return ReplaySource(found, ready=ready, outdated_count=scanned)
+
+
+def select_in_scan(
+    rights: Rights, broker: Broker, spec: Spec, selection: Selection, scan_id: int
+) -> ScanSelectionSummary:
+    """Select among the messages that a scan of a job's source found. Raises RefusedError and ScanUnavailableError."""
+    require_permission(rights, Permission.PEEK, broker, spec.vhost)
+    scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.from_archive)
+    if scan is None:
+        raise ScanUnavailableError("This queue has no scan with this ID. The scan may have expired.")
+    return ScanSelectionSummary(scan, select_messages(refresh_scan(scan), selection, scan_id))
 
 
 def _choose_source_for_selection(found: ScanSelection) -> ReplaySource:
@@ -132,15 +139,15 @@ def _find_usable_scan(rights: Rights, broker: Broker, params: QueryDict) -> Scan
     return found
 
 
-def _apply_filters(found: ScanSelection, request: ReplayRequest) -> SelectedMessages:
+def _apply_filters(found: ScanSelection, spec: Spec) -> SelectedMessages:
     """Apply the maximum count, and the filters that the scan's index hasn't applied."""
     selected = found.selected
-    filters = msgspec.structs.replace(request.select, digests=(), groups=())
+    filters = msgspec.structs.replace(spec.select, digests=(), groups=())
     if filters.text == found.selection.text:
         filters = msgspec.structs.replace(filters, text="")
     rows = selected.rows.tolist()
     if not filters.selects_all:
-        matcher = ReplayFilter(filters, load_queue_reader(found.scan.broker_id, request.vhost, request.queue))
+        matcher = ReplayFilter(filters, load_queue_reader(found.scan.broker_id, spec.vhost, spec.queue))
         messages = (stored.raw for stored in iter_messages(found.scan, selected.index, rows))
         rows = (
             row
@@ -148,5 +155,5 @@ def _apply_filters(found: ScanSelection, request: ReplayRequest) -> SelectedMess
             if matcher.is_selected(Delivery(0, False, raw.exchange, raw.routing_key, raw.properties, raw.body))
         )
     mask = np.zeros_like(selected.mask)
-    mask[list(islice(rows, request.first))] = True
+    mask[list(islice(rows, spec.first))] = True
     return replace(selected, mask=mask)

@@ -101,7 +101,7 @@ class NewReplay(Confirmable, Paced):
     to_exchange: Text | None = Field(None, description="Send all messages to this exchange.")
     key: Text | None = Field(None, description="The routing key for `to_exchange`. Null uses each message's own key.")
     keep_routing_key: bool = Field(
-        DEFAULTS.keep_routing_key,
+        DEFAULTS.target.keep_routing_key,
         strict=True,
         description="If the target is a queue, deliver the original routing key. Warren may declare the exchange "
         "`warren.replay.<queue>` for this.",

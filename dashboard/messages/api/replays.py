@@ -1,33 +1,23 @@
 """API endpoints that start, control and inspect dead-letter replays."""
 
 import json
-from collections.abc import Iterator, Sequence
-from dataclasses import asdict
+from collections.abc import Iterator
 from http import HTTPStatus
 from itertools import islice
 from typing import Any
 
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from django.http.response import HttpResponseBase
 from ninja import Query, Router, Status
 
 from brokers.core.units.quantities import find_decimal_warning
-from brokers.jobs.services import JobError
-from brokers.messages.index.selection import Selection, select_messages
-from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
-from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.jobs.models import Job
 from brokers.messages.ledger.ledger import MessageOutcome
-from brokers.messages.ledger.spec import MessageSelection
 from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
-from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import build_download_response
-from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
-from dashboard.accounts.rights import Permission, Rights
 from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.common.confirmations.api import PreviewOut
-from dashboard.common.confirmations.contract import issue_confirmation_token
-from dashboard.core.api import timestamps
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.core.api.schemas import Page, build_page
@@ -35,13 +25,11 @@ from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import replay_controls, replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_choices import answer_that_consumer_doesnt_retry
-from dashboard.messages.actions.replay_confirmation import preview_replay
-from dashboard.messages.actions.replay_request import InvalidReplayError, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.reveal import reveal_ledger
-from dashboard.messages.actions.scan_selections import limit_to_selection
 from dashboard.messages.api.cross_site import reject_cross_site_request
 from dashboard.messages.api.message_schemas import ALLOW_POLICY_HINT, Previewed
-from dashboard.messages.api.new_replay_schemas import DryRunAnswer, Filters, NewReplay
+from dashboard.messages.api.new_replay import describe_dry_run, parse_new_replay
+from dashboard.messages.api.new_replay_schemas import DryRunAnswer, NewReplay
 from dashboard.messages.api.replay_schemas import (
     Decision,
     DoesntRetry,
@@ -55,9 +43,10 @@ from dashboard.messages.api.replay_schemas import (
     serialize_ledger_entry,
     serialize_replay,
 )
-from dashboard.messages.queries.collected import describe_omitted_by_replay, replays_from_archive
+from dashboard.messages.queries.collected import describe_omitted_by_replay
 from dashboard.messages.queries.replays import ledger, visible_replays
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
+from dashboard.messages.queries.replays.visible_replays import Replay
 
 router = Router(tags=["replays"])
 _ROWS_A_PIECE = 2000
@@ -98,50 +87,22 @@ def start_replay(
       shows the warning, and send its token as `confirmation`.
     """
     actor = get_api_actor(request)
-    broker = get_broker_or_404(actor.rights, body.broker_id)
-    require_vhost_access(actor.rights, broker, body.vhost)
-    spec = _build_replay_request(actor.rights, broker, body)
-    if body.scan_id is not None:
-        spec = _limit_replay_to_scanned_messages(
-            actor.rights, broker, spec, body.scan_id, body.variants or (), body.q or ""
-        )
-    elif body.variants or body.q:
-        raise ProblemError(422, errors={"scan_id": "Required with `variants` or `q`."})
     rate_warning = find_decimal_warning(json.loads(request.body).get("rate"), "/s")
     warnings = [f"rate: {rate_warning}"] if rate_warning else []
-    collected_note = describe_omitted_by_replay(broker.pk, spec.vhost, spec.queue, from_archive=spec.from_archive)
-    try:
-        access = authorize_replay(actor, broker, spec, "dry_run" if body.dry_run else "start")
-        if body.dry_run:
-            dry_run = replays.simulate_replay(access, spec)
-            preview = preview_replay(broker, spec, dry_run)
-            token = issue_confirmation_token(actor, preview)
-            warnings += dry_run.warnings
-            fields = {
-                **asdict(dry_run),
-                "redelivery_warning": preview.warning,
-                "undo": preview.undo,
-                "confirmation": token,
-            }
-            if dry_run.needs_policy:
-                fields["why"] = f"{dry_run.why} {ALLOW_POLICY_HINT}"
-            return Status(
-                HTTPStatus.OK,
-                DryRunAnswer.model_validate(fields | {"warnings": warnings, "collected_note": collected_note}),
-            )
-        job = replays.start_audited_replay(access, spec, consent=body.to_consent())
-    except InvalidReplayError as error:
-        raise ProblemError(422, str(error)) from error
-    except UnavailableSourceOrTargetError as error:
-        field = "to_broker_id" if error.field == "to_broker" else error.field
-        raise ProblemError(422, errors={field: str(error)}) from error
-    except (JobError, ScanUnavailableError) as error:
-        raise ProblemError(409, error.detail) from error
-    response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
-    if not spec.from_archive and (loss := describe_amqp10_loss(broker.pk, spec.vhost, spec.queue)):
+    replay = parse_new_replay(actor.rights, body)
+    if body.dry_run:
+        answer = DryRunAnswer.model_validate(describe_dry_run(actor, replay))
+        answer.warnings[:0] = warnings
+        if answer.needs_policy:
+            answer.why += f" {ALLOW_POLICY_HINT}"
+        return Status(HTTPStatus.OK, answer)
+    spec = replay.spec
+    note = describe_omitted_by_replay(replay.broker.pk, spec)
+    job = replays.start_audited_replay(authorize_replay(actor, replay, "start"), replay, body.to_consent())
+    if not spec.from_archive and (loss := describe_amqp10_loss(replay.broker.pk, spec.vhost, spec.queue)):
         warnings.append(loss)
-    started = serialize_replay(get_replay_or_404(request, job.pk))
-    return Status(HTTPStatus.CREATED, StartedReplay(**dict(started), warnings=warnings, collected_note=collected_note))
+    started = describe_started_job(request, response, job)
+    return Status(HTTPStatus.CREATED, StartedReplay(**dict(started), warnings=warnings, collected_note=note))
 
 
 @router.get("/replays/{id:replay_id}", operation_id="get_replay", response=ReplayItem, summary="Get a replay")
@@ -260,14 +221,10 @@ def resolve_unconfirmed_messages(
     if body.dry_run:
         preview = replay_controls.preview_deleting_unconfirmed_messages(get_api_actor(request), replay.job, lines)
         return Status(HTTPStatus.OK, Previewed(preview=PreviewOut.from_preview(get_api_actor(request), preview)))
-    try:
-        job = replay_controls.resolve_unconfirmed_messages(
-            get_api_actor(request), replay.job, lines, again=body.again, consent=body.to_consent()
-        )
-    except JobError as error:
-        raise ProblemError(409, error.detail) from error
-    response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
-    return Status(HTTPStatus.CREATED, serialize_replay(get_replay_or_404(request, job.pk)))
+    job = replay_controls.resolve_unconfirmed_messages(
+        get_api_actor(request), replay.job, lines, again=body.again, consent=body.to_consent()
+    )
+    return Status(HTTPStatus.CREATED, describe_started_job(request, response, job))
 
 
 @router.post(
@@ -289,90 +246,20 @@ def answer_replay_retries(request: HttpRequest, replay_id: int, body: DoesntRetr
 
 def _change_replay_state(request: HttpRequest, replay_id: int, verb: replay_controls.Verb) -> ReplayItem:
     replay = get_replay_or_404(request, replay_id)
-    try:
-        replay_controls.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)
-    except JobError as error:
-        raise ProblemError(409, error.detail) from error
+    replay_controls.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)
     return serialize_replay(get_replay_or_404(request, replay_id))
 
 
-def get_replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
-    replay = visible_replays.get_visible_replay(get_api_rights(request), replay_id)
-    if replay is None:
-        raise Http404("Replay not found, or you don't have access to it.")
-    return replay
+def describe_started_job(request: HttpRequest, response: HttpResponse, job: Job) -> ReplayItem:
+    response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
+    return serialize_replay(get_replay_or_404(request, job.pk))
 
 
-def _build_replay_request(person: Rights, broker: Broker, body: NewReplay) -> ReplayRequest:
-    requested = body.inbox if body.scan_id is None else bool(body.inbox)
-    from_archive = replays_from_archive(broker.pk, body.vhost, body.queue, requested=requested)
-    return ReplayRequest(
-        vhost=body.vhost,
-        queue=body.queue,
-        to_queue=body.to_queue,
-        to_exchange=body.to_exchange,
-        to_own_queue=body.to_own_queue,
-        to_original_exchange=body.to_original_exchange,
-        key=body.key,
-        to_vhost=body.to_vhost,
-        to_broker=None if body.to_broker_id is None else get_broker_or_404(person, body.to_broker_id),
-        first=body.first,
-        rate=body.rate,
-        canary=body.canary,
-        stop_after=body.stop_after,
-        select=_build_message_filter(body.filters) if body.filters else MessageSelection(),
-        from_archive=from_archive or body.undo_of is not None,
-        undo_of=body.undo_of,
-        keep_undo=body.keep_undo,
-        often=body.often,
-        allow_policy=body.allow_policy,
-        pause_on_failures=body.pause_on_failures,
-        max_backlog=body.max_backlog,
-        keep_routing_key=body.keep_routing_key,
-        retry_answers=dict.fromkeys(body.doesnt_retry, "no"),
-        header_edits=body.header_edits,
-    )
+def get_replay_or_404(request: HttpRequest, replay_id: int) -> Replay:
+    return visible_replays.get_replay_or_404(get_api_rights(request), replay_id)
 
 
-def _limit_replay_to_scanned_messages(
-    person: Rights, broker: Broker, spec: ReplayRequest, scan_id: int, variants: Sequence[str], query: str
-) -> ReplayRequest:
-    chosen = spec.select
-    if spec.first or chosen != MessageSelection(digests=chosen.digests, groups=chosen.groups, text=chosen.text):
-        problem = "With a scan, omit `first` and all filters except `groups`, `digests` and `text`."
-        raise ProblemError(422, errors={"scan_id": problem})
-    require_permission(person, Permission.PEEK, broker, spec.vhost)
-    scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.from_archive)
-    try:
-        if scan is None:
-            raise ScanUnavailableError("This queue has no scan with this ID. The scan may have expired.")
-        selection = Selection(chosen.groups, chosen.digests, chosen.text, variants=tuple(variants), query=query)
-        selected = select_messages(refresh_scan(scan), selection, scan_id)
-    except ScanUnavailableError as error:
-        raise ProblemError(409, error.detail) from error
-    return limit_to_selection(spec, scan, selected)
-
-
-def _build_message_filter(filters: Filters) -> MessageSelection:
-    return MessageSelection(
-        digests=tuple(filters.digests),
-        groups=tuple(filters.groups),
-        headers=filters.headers,
-        routing_key=filters.routing_key,
-        reason=filters.reason,
-        source_queue=filters.source_queue,
-        died_after=_parse_unix_seconds("filters.died_after", filters.died_after),
-        died_before=_parse_unix_seconds("filters.died_before", filters.died_before),
-        text=filters.text,
-    )
-
-
-def _parse_unix_seconds(field: str, text: str) -> int | None:
-    at_ms = timestamps.parse_timestamp_field(field, text)
-    return None if at_ms is None else at_ms // 1000
-
-
-def _generate_replay_messages_csv(replay: visible_replays.Replay, outcomes: list[MessageOutcome]) -> Iterator[bytes]:
+def _generate_replay_messages_csv(replay: Replay, outcomes: list[MessageOutcome]) -> Iterator[bytes]:
     yield encode_csv([_COLUMNS])
     messages = map(serialize_ledger_entry, ledger.read_ledger_messages(replay, outcomes))
     while some := list(islice(messages, _ROWS_A_PIECE)):

@@ -6,20 +6,17 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.jobs.services import JobError
 from brokers.messages.jobs.erase.job_copies import list_follow_up_jobs
 from brokers.messages.store.undo_copies import count_dropped_copies, summarize_undo_copies
 from dashboard.accounts.api.auth import get_api_actor
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
-from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, format_timestamp
-from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import erase, put_back, replay_controls
 from dashboard.messages.actions.replay_request import DEFAULTS
 from dashboard.messages.api.message_schemas import Deleted, Previewed
 from dashboard.messages.api.new_replay_schemas import Paced
 from dashboard.messages.api.replay_schemas import ReplayItem, serialize_replay
-from dashboard.messages.api.replays import get_replay_or_404
+from dashboard.messages.api.replays import describe_started_job, get_replay_or_404
 
 router = Router(tags=["replays"])
 _REPLAY = "/replays/{id:replay_id}"
@@ -78,14 +75,10 @@ def put_back_undo_copies(
     """
     original = get_replay_or_404(request, replay_id).job
     max_backlog = body.max_backlog if body else DEFAULTS.max_backlog
-    try:
-        job = put_back.start_undo_put_back(
-            get_api_actor(request), original, skips_returned=query.skip_returned, max_backlog=max_backlog
-        )
-    except JobError as error:
-        raise ProblemError(409, error.detail) from error
-    response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
-    return Status(HTTPStatus.CREATED, serialize_replay(get_replay_or_404(request, job.pk)))
+    job = put_back.start_undo_put_back(
+        get_api_actor(request), original, skips_returned=query.skip_returned, max_backlog=max_backlog
+    )
+    return Status(HTTPStatus.CREATED, describe_started_job(request, response, job))
 
 
 @router.post(

@@ -77,7 +77,7 @@ class EditMessageForm(PublishForm):
         initial = (
             properties_to_form_values(shown)
             | self._targets[1]
-            | {"remove_original": True, "keep_routing_key": DEFAULTS.keep_routing_key}
+            | {"remove_original": True, "keep_routing_key": DEFAULTS.target.keep_routing_key}
         )
         super().__init__(
             data,

@@ -2,14 +2,24 @@
 
 import re
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Final
 
 from django import forms
 from django.http import QueryDict
 
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.messages.ledger.spec import FAILURE_PERCENT, HeaderAction, MessageSelection, RetryAnswer
+from brokers.messages.ledger.spec import (
+    FAILURE_PERCENT,
+    HOLD_AFTER,
+    HOLD_NONE,
+    HeaderAction,
+    MessageSelection,
+    ReplaySpec,
+    RetryAnswer,
+    Spec,
+    Target,
+    change_options,
+)
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.forms.base import Form
@@ -20,9 +30,9 @@ from dashboard.messages.actions.replay_request import (
     LONGEST_NAME,
     LONGEST_TEXT,
     MOST_A_SECOND,
-    Away,
+    UNDO_ONLY,
     HeaderChoice,
-    ReplayRequest,
+    InvalidReplayError,
 )
 from dashboard.messages.queries.replays.header_paths import HEADER_FIELD_PREFIX, parse_header_field_name
 from dashboard.messages.queries.selected import is_archive_requested, parse_message_selection, read_param
@@ -46,7 +56,7 @@ _TARGET_FIELDS: Final = ("to_queue", "to_exchange", "key", "to_broker", "to_vhos
 _RETRIES_FIELD: Final = re.compile(r"retries\.((?:(?!00)[0-9a-f]{2}){1,255})")
 _RETRY_ANSWERS: Final[dict[str, RetryAnswer]] = {"yes": "yes", "no": "no"}
 _CHECKBOXES: Final = {
-    "keep_routing_key": DEFAULTS.keep_routing_key,
+    "keep_routing_key": DEFAULTS.target.keep_routing_key,
     "pause_on_failures": DEFAULTS.pause_on_failures,
     "limit_backlog": DEFAULTS.max_backlog is not None,
 }
@@ -93,9 +103,9 @@ class ReplayForm(Form):
     undo_of = _build_count_field("Job", "")
     often = Checkbox("Include messages already replayed 3 times")
 
-    def __init__(self, params: QueryDict, away: Away = "", *, has_source_queue: bool = True) -> None:
+    def __init__(self, params: QueryDict, kind: type[Spec] = ReplaySpec, *, has_source_queue: bool = True) -> None:
         self._params = params
-        self._away = away
+        self._kind = kind
         self.selection = parse_message_selection(params)
         self.is_submitted = "submitted" in params
         self.targets = _TARGETS if has_source_queue else _TARGETS[1:]
@@ -117,7 +127,7 @@ class ReplayForm(Form):
 
     @property
     def target_kind(self) -> str:
-        return self._away or str(self.data["to"])
+        return str(self.data["to"]) if self._kind is ReplaySpec else ""
 
     @property
     def has_target_error(self) -> bool:
@@ -140,8 +150,12 @@ class ReplayForm(Form):
         return {
             parse_header_field_name(name): value
             for name, value in self.data.items()
-            if name.startswith(HEADER_FIELD_PREFIX) and value in _HEADER_EDITS and not self._away
+            if name.startswith(HEADER_FIELD_PREFIX) and value in _HEADER_EDITS and self._kind is ReplaySpec
         }
+
+    @property
+    def header_edits(self) -> dict[str, HeaderChoice]:
+        return {path: _HEADER_EDITS[choice] for path, choice in self.header_choices.items()}
 
     @property
     def header_edits_to_save(self) -> dict[str, HeaderAction]:
@@ -171,16 +185,19 @@ class ReplayForm(Form):
         if not all(re.fullmatch("[0-9a-f]{32}", digest) for digest in self.selection.digests):
             self.add_error(None, "These messages can no longer be identified. Select them again.")
 
-    def to_replay_request(self, to_broker: Broker | None) -> ReplayRequest:
-        """Return the replay request for a valid form."""
+    def to_spec(self) -> Spec:
+        """Return the job for a valid form, without the options that its kind lacks. Raises InvalidReplayError."""
         values = self.cleaned_data
-        request = ReplayRequest(
-            vhost=read_param(self._params, "vhost"),
-            queue=read_param(self._params, "name"),
-            from_archive=is_archive_requested(self._params) or values["undo_of"] is not None,
+        from_archive = is_archive_requested(self._params) or values["undo_of"] is not None
+        if values["undo_of"] is not None and self._kind is not ReplaySpec:
+            raise InvalidReplayError(UNDO_ONLY)
+        if from_archive and self._kind.archives:
+            raise InvalidReplayError("These messages are already in the archive.")
+        return change_options(
+            self._kind(read_param(self._params, "vhost"), read_param(self._params, "name")),
+            from_archive=from_archive,
             undo_of=values["undo_of"],
-            keep_undo=not values["skip_undo"],
-            away=self._away,
+            keeps_undo=not values["skip_undo"],
             first=values["first"],
             rate=values["rate"],
             select=MessageSelection(
@@ -192,32 +209,25 @@ class ReplayForm(Form):
                 source_queue=values["source_queue"],
                 text=values["text"],
             ),
-        )
-        if self._away:
-            return replace(request, often=True)
-        return replace(
-            self._apply_target(request),
-            to_vhost=parse_target_vhost(self._params),
-            to_broker=to_broker,
-            canary=values["canary"] or 0,
+            target=self._build_target(),
+            canary=(values["canary"] or 0) if self._kind is ReplaySpec else 0,
             stop_after=values["stop_after"],
-            often=values["often"],
+            hold_after=HOLD_NONE if values["often"] else HOLD_AFTER,
             pause_on_failures=values["pause_on_failures"],
+            allow_policy=DEFAULTS.allow_policy,
             max_backlog=DEFAULTS.max_backlog if values["limit_backlog"] else None,
             retry_answers=self.retry_answers,
-            header_edits={path: _HEADER_EDITS[choice] for path, choice in self.header_choices.items()},
         )
 
-    def _apply_target(self, request: ReplayRequest) -> ReplayRequest:
+    def _build_target(self) -> Target:
         values = self.cleaned_data
-        match values["to"]:
-            case "own_queue":
-                return replace(request, keep_routing_key=values["keep_routing_key"])
-            case "queue":
-                return replace(request, to_queue=values["to_queue"], keep_routing_key=values["keep_routing_key"])
-            case "exchange":
-                return replace(request, to_exchange=values["to_exchange"], key=values["key"] or None)
-        return replace(request, to_original_exchange=True)
+        vhost = parse_target_vhost(self._params)
+        if values["to"] == "exchange":
+            return Target("exchange", exchange=values["to_exchange"], key=values["key"] or None, vhost=vhost)
+        if values["to"] == "origin":
+            return Target("origin", vhost=vhost)
+        queue = values["to_queue"] if values["to"] == "queue" else ""
+        return Target(values["to"], queue, vhost=vhost, keep_routing_key=values["keep_routing_key"])
 
 
 def parse_target_vhost(params: QueryDict) -> str | None:

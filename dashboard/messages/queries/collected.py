@@ -6,6 +6,7 @@ from django.http import QueryDict
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.followed.collected import get_collected_queues, is_collected
 from brokers.messages.index.store import get_usable_scans
+from brokers.messages.ledger.spec import Spec
 from brokers.messages.models import Scan, ScanGroup
 from brokers.messages.store.space import count_messages_by_queue
 from dashboard.messages.queries.selected import read_param
@@ -36,12 +37,12 @@ def describe_collected(broker_id: int, vhost: str, queue: str, advice: str) -> s
     return f"Warren follows this queue. Not included: {format_message_count(count)} in Warren's archive. {advice}"
 
 
-def describe_omitted_by_replay(broker_id: int, vhost: str, queue: str, *, from_archive: bool) -> str:
+def describe_omitted_by_replay(broker_id: int, spec: Spec) -> str:
     """A replay reads either RabbitMQ or the archive. Return a note if the other has messages too."""
-    if not from_archive:
-        count = count_messages_by_queue(broker_id)[vhost, queue]
+    if not spec.from_archive:
+        count = count_messages_by_queue(broker_id)[spec.vhost, spec.queue]
         return f"Not included: {format_message_count(count)} in Warren's archive. {_REPLAY_ADVICE}" if count else ""
-    stopped = get_collected_queues().filter(broker=broker_id, vhost=vhost, queue=queue).exclude(reason="")
+    stopped = get_collected_queues().filter(broker=broker_id, vhost=spec.vhost, queue=spec.queue).exclude(reason="")
     return _NOT_COLLECTED if stopped.exists() else ""
 
 

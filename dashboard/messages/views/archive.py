@@ -1,6 +1,5 @@
 """The archive pages, which show messages that Warren removed from their queues and stored."""
 
-from dataclasses import replace
 from http import HTTPStatus
 
 from django.contrib import messages
@@ -16,6 +15,7 @@ from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.index.store import ScanUnavailableError
+from brokers.messages.ledger.spec import ArchiveSpec
 from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.sending.undo.availability import UndoOffer
 from brokers.messages.store.contents import read_content
@@ -38,9 +38,8 @@ from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import archive
 from dashboard.messages.actions.put_back import start_put_back
 from dashboard.messages.actions.replay_authorization import authorize_replay
-from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
+from dashboard.messages.actions.replay_request import JobRequest, build_reference, check_source_and_target
 from dashboard.messages.actions.replays import start_audited_replay
-from dashboard.messages.actions.scan_selections import build_reference
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.archive_rows import ArchiveListing
 from dashboard.messages.queries.replays.undo import build_undo_notice
@@ -85,17 +84,18 @@ def download_archived_message(request: HttpRequest, archive_id: int) -> HttpResp
 def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a dialog that archives all of a queue's ready messages, without peeking at them first."""
     (queue, broker), actor = get_queue_or_404(request, broker_id), get_request_actor(request)
-    move = ReplayRequest(queue.vhost, queue.name, away="inbox")
-    access = authorize_replay(actor, broker, move)
+    shown = parse_whole_number(request.POST.get("shown"))
+    move = JobRequest(broker, ArchiveSpec(queue.vhost, queue.name, first=shown), broker)
+    access = authorize_replay(actor, move)
     next_url = sanitize_local_path(request.GET.get("next", ""))
     back_url = next_url or build_dead_letters_url(broker.pk, queue.vhost, queue.name)
     try:
-        if shown := parse_whole_number(request.POST.get("shown")):
+        if shown:
             require_amqp10_consent(request, broker.pk, queue.vhost, queue.name)
-            job = start_audited_replay(access, replace(move, first=shown), NO_CONSENT)
+            job = start_audited_replay(access, move, NO_CONSENT)
             return redirect(next_url or reverse("pages:replay", args=[job.pk]))
         with convert_broker_errors(actor.rights, broker):
-            count = check_source_and_target(actor.rights, broker, move)
+            count = check_source_and_target(actor.rights, move)
     except (ActionRefusedError, JobError) as error:
         return render_action_error(request, "Archive", str(error), back_url)
     count = int(max(0, queue.get_metric("ready"))) if count is None else count

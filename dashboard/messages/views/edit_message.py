@@ -17,6 +17,7 @@ from brokers.jobs.services import JobError
 from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.index.segments import find_message
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.ledger.spec import ReplaySpec
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.sending.preparing.route_lookup import count_by_source_queue
@@ -41,7 +42,7 @@ from dashboard.messages.actions.edited_replays import (
     publish_edited_copy,
 )
 from dashboard.messages.actions.replay_authorization import authorize_replay
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.saved_header_edits import load_header_edits
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
@@ -63,7 +64,8 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(rights, broker_id)
     vhost = remove_nul_characters(request.GET.get("vhost", ""))
     require_permission(rights, Permission.PEEK, broker, vhost)
-    access = authorize_replay(get_request_actor(request), broker, ReplayRequest(vhost, read_param(request.GET, "name")))
+    source = ReplaySpec(vhost, read_param(request.GET, "name"))
+    access = authorize_replay(get_request_actor(request), JobRequest(broker, source, broker))
     back_url = build_dead_letters_url(broker.pk, vhost, request.GET.get("name", ""))
     try:
         original = (
@@ -92,8 +94,8 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         form.add_error("body", json_error)
     if form.is_valid():
         keeps_key = form.cleaned_data["keep_routing_key"]
-        replay = build_edit_request(broker, original, form.message, form.route, keep_routing_key=keeps_key)
         try:
+            replay = build_edit_request(broker, original, form.message, form.route, keep_routing_key=keeps_key)
             if not original.is_archived:
                 require_amqp10_consent(request, broker.pk, vhost, original.queue)
             if form.cleaned_data["remove_original"]:
@@ -127,8 +129,8 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "messages/replays/edit.html", context, status=status)
 
 
-def _require_promised_undo(request: HttpRequest, replay: ReplayRequest) -> None:
-    if "expects_undo" in request.POST and not replay.job_spec.keeps_undo:
+def _require_promised_undo(request: HttpRequest, replay: JobRequest) -> None:
+    if "expects_undo" in request.POST and not replay.spec.keeps_undo:
         raise ActionRefusedError("Undo is no longer available, so nothing was sent. Submit again to replay without it.")
 
 

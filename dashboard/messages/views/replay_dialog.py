@@ -16,9 +16,12 @@ from brokers.core.text.queue_links import build_dead_letters_url, build_queue_ur
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.services import JobError
 from brokers.messages.index.store import MAX_MESSAGES, ScanUnavailableError
+from brokers.messages.ledger.spec import HOLD_NONE, ArchiveSpec, DeleteSpec, ReplaySpec, Spec, Target, change_options
 from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.messages.sending.routing.choices import is_chosen_for_a_listener
+from brokers.messages.sending.undo.availability import UndoOffer
 from brokers.messages.store.group_titles import find_group_title
+from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
@@ -31,8 +34,8 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.ids import parse_id
 from dashboard.messages.actions import replay_choices, replays, saved_header_edits, scans
 from dashboard.messages.actions.replay_authorization import ReplayAccess, authorize_replay
-from dashboard.messages.actions.replay_confirmation import forecast_undo, preview_replay
-from dashboard.messages.actions.replay_request import Away, ReplayRequest, UnavailableSourceOrTargetError
+from dashboard.messages.actions.replay_confirmation import preview_replay
+from dashboard.messages.actions.replay_request import InvalidReplayError, JobRequest, build_request
 from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
 from dashboard.messages.forms.replay import ReplayForm, parse_target_vhost
 from dashboard.messages.queries.archive import get_archive_url
@@ -57,8 +60,8 @@ _LISTED_GROUPS: Final = 4
 class _ReplayDialog:
     """Handles one request. The template reads the public attributes."""
 
-    def __init__(self, request: HttpRequest, access: ReplayAccess, params: QueryDict, away: Away) -> None:
-        broker = access.broker
+    def __init__(self, request: HttpRequest, access: ReplayAccess, params: QueryDict, outline: JobRequest) -> None:
+        broker = outline.broker
         self._request = request
         self._access = access
         self._actor = access.actor
@@ -66,16 +69,17 @@ class _ReplayDialog:
         self._broker = broker
         self._params = params
         self._step = request.POST.get("do", "")
-        self.away = away
-        self.vhost = read_param(params, "vhost")
-        self.queue = read_param(params, "name")
+        self._target_broker = outline.target_broker
+        self.spec = outline.spec
+        self.vhost = self.spec.vhost
+        self.queue = self.spec.queue
         self.undo_of = parse_id(read_param(params, "undo_of"))
         self.is_archive = bool(self.undo_of) or is_archive_requested(params)
         self.may_peek = self._rights.has_permission(Permission.PEEK, broker.pk, self.vhost)
         self.may_purge = self._rights.has_permission(Permission.PURGE, broker.pk, self.vhost)
         polled = find_queue(self._rights, broker.pk, self.vhost, self.queue, clock.now_ms())
         self.has_dead_letters = polled is None or polled.detail.is_dead_letter_queue or "scan" in params
-        self.form = ReplayForm(params, away, has_source_queue=self.has_dead_letters or self.is_archive)
+        self.form = ReplayForm(params, type(self.spec), has_source_queue=self.has_dead_letters or self.is_archive)
         self.source = ReplaySource()
         self.scan_status = ScanStatus()
         self.read_notice: PeekNotice | None = None
@@ -88,8 +92,8 @@ class _ReplayDialog:
 
     @property
     def verb(self) -> str:
-        if self.away:
-            return {"inbox": "Archive", "nowhere": "Delete"}[self.away]
+        if self.spec.target is None:
+            return "Delete" if self.spec.deletes else "Archive"
         return "Replay" if self.has_dead_letters or self.is_archive else "Move"
 
     @property
@@ -143,10 +147,11 @@ class _ReplayDialog:
             if not self.form.is_submitted:
                 return self._render_error(error.detail)
             self.problem = error.detail
-        except UnavailableSourceOrTargetError as error:
-            self.form.add_errors({error.field: str(error)})
         except (ActionRefusedError, JobError) as error:
-            self.problem = str(error)
+            if isinstance(error, InvalidReplayError) and error.field:
+                self.form.add_errors({error.field: str(error)})
+            else:
+                self.problem = str(error)
         return self._render()
 
     def _run_side_action(self) -> None:
@@ -164,7 +169,7 @@ class _ReplayDialog:
         if self.scan_status.progress:
             return  # the scan is holding the messages, so the queue looks empty
         self.source = find_replay_source(self._rights, self._broker, self._params)
-        if self.source.found and not self.away:
+        if self.source.found and self.spec.target:
             self._preselect_listener_queue(self.source.found)
         if self.source.outdated_count or (self.source.ready and not self.source.has_preview):
             sees_all = self._rights.can_see_whole_broker(self._broker.pk)
@@ -178,12 +183,16 @@ class _ReplayDialog:
     def _preview_or_start(self) -> HttpResponse | None:
         if self.scan_status.progress or not self.form.is_valid():
             return None
-        replay = self.source.limit_request(self.form.to_replay_request(self._access.target.broker))
-        if replay.select.count == 0:
+        spec = self.form.to_spec()
+        if self.source.is_explicit:
+            spec = change_options(spec, hold_after=HOLD_NONE)
+        scanned = self.source.select_messages(spec)
+        replay = build_request(self._broker, spec, self._target_broker, self.form.header_edits, scanned)
+        if replay.spec.select.count == 0:
             self.hint = "These messages were already replayed, archived or deleted."
             if self.form.has_filters:
                 self.hint = "No messages match the filters."
-        elif replay.to_queue == "":
+        elif replay.target_queue == "":
             self.hint = "Enter a queue name."
         elif self.source.is_free_to_read and self._request.method == "GET":
             self.is_loading = True
@@ -205,7 +214,7 @@ class _ReplayDialog:
         is_chosen = is_chosen_for_a_listener(self._broker.pk, self.vhost, self.queue, queue)
         return is_chosen and bool(self.source.found.find_only_listener())
 
-    def _start(self, replay: ReplayRequest) -> HttpResponse:
+    def _start(self, replay: JobRequest) -> HttpResponse:
         consent = parse_posted_confirmation(self._request)
         found = self.source.found
         listener = found.find_only_listener() if found else ""
@@ -216,22 +225,21 @@ class _ReplayDialog:
             saved_header_edits.save_header_edit(self._actor, self._broker, self.vhost, self.queue, header, action)
         return redirect("pages:replay", job.pk)
 
-    def _build_preview(self, replay: ReplayRequest, reason: str = "") -> ReplayPreview:
-        replay = replay.normalize(self._broker)
+    def _build_preview(self, replay: JobRequest, reason: str = "") -> ReplayPreview:
+        spec = replay.spec
         if self._step == "try":
             report = replays.simulate_replay(self._access, replay)
         else:
             report = self.source.preview(self._access, replay)
-        is_filtered = not replay.select.selects_all
-        summary = summarize_dry_run(report, clock.now_ms(), first=None if is_filtered else replay.first)
-        ticked = len(replay.select.digests) if is_filtered else None
-        amount = summary.estimate_amount(first=replay.first, ticked=ticked)
-        button = amount.label_start_button(self.verb, canary=replay.canary)
-        title = build_dialog_title(self.verb, amount, replay.job_spec.target, summary) if button else ""
-        prompt = create_confirmation_prompt(self._request, preview_replay(self._broker, replay, report))
-        target = replay.to_broker or self._broker
-        checks = check_planned_replay(self._rights, target, replay.target_vhost, report, self.source.found)
-        undo = build_undo_notice(self._rights, forecast_undo(replay, report))
+        is_filtered = not spec.select.selects_all
+        summary = summarize_dry_run(report, clock.now_ms(), first=None if is_filtered else spec.first)
+        ticked = len(spec.select.digests) if is_filtered else None
+        amount = summary.estimate_amount(first=spec.first, ticked=ticked)
+        button = amount.label_start_button(self.verb, canary=spec.canary)
+        title = build_dialog_title(self.verb, amount, spec.target, summary) if button else ""
+        prompt = create_confirmation_prompt(self._request, preview_replay(replay, report))
+        checks = check_planned_replay(self._rights, replay.target_broker, spec.target_vhost, report, self.source.found)
+        undo = None if spec.archives else build_undo_notice(self._rights, UndoOffer(prompt.preview.undo))
         prompt = replace(prompt, reason=reason, offers_new=False)
         return ReplayPreview(replay, report, summary, title, button, prompt, checks, undo)
 
@@ -284,7 +292,7 @@ class _ReplayDialog:
         return render(self._request, "messages/replays/dialog.html", context, status=status)
 
     def _list_retry_fields(self, report: DryRun) -> list[RetryField]:
-        broker = self._access.target.broker or self._broker
+        broker = self._target_broker
         return [build_retry_field(self._rights, broker, question, self.form) for question in report.retry_questions]
 
     def _render_error(self, problem: str) -> HttpResponse:
@@ -292,25 +300,26 @@ class _ReplayDialog:
 
 
 @require_http_methods(["GET", "POST"])
-def replay_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpResponse:
+def replay_dialog(request: HttpRequest, broker_id: int, kind: type[Spec]) -> HttpResponse:
     """Preview the job, and start it once the user confirms that preview. A GET never reads the queue."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     params = _read_params(request)
     vhost = read_param(params, "vhost")
     require_vhost_access(rights, broker, vhost)
-    access = authorize_replay(get_request_actor(request), broker, _parse_source_and_target(rights, params, away))
+    outline = _parse_source_and_target(rights, broker, params, kind)
+    access = authorize_replay(get_request_actor(request), outline)
     if not vhost or not params.get("name"):
         raise Http404("This URL names no queue.")
     is_whole_queue = params.keys() & set(_SELECTION_PARAMS) == {"vhost", "name"}
     if (
         request.method == "GET"
-        and not away
+        and kind is ReplaySpec
         and is_whole_queue
         and replays_from_archive(broker.pk, vhost, read_param(params, "name"))
     ):
         params["archived"] = "1"
-    return _ReplayDialog(request, access, params, away).respond()
+    return _ReplayDialog(request, access, params, outline).respond()
 
 
 def _read_params(request: HttpRequest) -> QueryDict:
@@ -326,19 +335,17 @@ def _read_params(request: HttpRequest) -> QueryDict:
     return params
 
 
-def _parse_source_and_target(rights: Rights, params: QueryDict, away: Away) -> ReplayRequest:
+def _parse_source_and_target(rights: Rights, broker: Broker, params: QueryDict, kind: type[Spec]) -> JobRequest:
     """Return the part of the request that determines the required permissions. Raises Http404."""
-    request = ReplayRequest(read_param(params, "vhost"), read_param(params, "name"), away=away)
-    if away:
-        return request
+    spec = kind(read_param(params, "vhost"), read_param(params, "name"))
     broker_id = read_param(params, "to_broker").strip()
-    to_broker = get_broker_or_404(rights, parse_id(broker_id)) if broker_id else None
-    return replace(request, to_broker=to_broker, to_vhost=parse_target_vhost(params))
+    target_broker = get_broker_or_404(rights, parse_id(broker_id)) if broker_id and spec.target else broker
+    return JobRequest(broker, change_options(spec, target=Target(vhost=parse_target_vhost(params))), target_broker)
 
 
 _BASE: Final = "brokers/<id:broker_id>/dead-letters"
 urlpatterns: list[URLPattern] = [
-    path(f"{_BASE}/replay", replay_dialog, {"away": ""}, name="replay_selection"),
-    path(f"{_BASE}/archive", replay_dialog, {"away": "inbox"}, name="archive_selection"),
-    path(f"{_BASE}/delete", replay_dialog, {"away": "nowhere"}, name="delete_selection"),
+    path(f"{_BASE}/replay", replay_dialog, {"kind": ReplaySpec}, name="replay_selection"),
+    path(f"{_BASE}/archive", replay_dialog, {"kind": ArchiveSpec}, name="archive_selection"),
+    path(f"{_BASE}/delete", replay_dialog, {"kind": DeleteSpec}, name="delete_selection"),
 ]

@@ -26,7 +26,7 @@ from dashboard.messages.queries.replays.job_permissions import describe_missing_
 from dashboard.messages.queries.replays.ledger import LedgerMessage, parse_ledger_entry_id, read_ledger_messages
 from dashboard.messages.queries.replays.visible_replays import (
     Replay,
-    get_visible_replay,
+    get_replay_or_404,
 )
 
 # Each row is a form field, and Django accepts 1,000 fields.
@@ -36,7 +36,7 @@ _PAGE_SIZE: Final = 500
 @require_http_methods(["GET", "POST"])
 def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpResponse:
     """List the replayed messages whose delivery is unconfirmed. A POST filters the list by ID, or reveals it."""
-    replay, rights = _get_replay_or_404(request, replay_id), get_request_rights(request)
+    replay, rights = get_replay_or_404(get_request_rights(request), replay_id), get_request_rights(request)
     reason = remove_nul_characters(request.POST.get("reason", "")).strip()[:MAX_REASON]
     replay = reveal_ledger(get_request_actor(request), replay, reason, "messages in doubt")
     rows = list(read_ledger_messages(replay, (MessageOutcome.DOUBT,)))
@@ -77,7 +77,7 @@ def resend_or_delete_unconfirmed_messages(request: HttpRequest, replay_id: int) 
 
     The user deletes Warren's copies if the messages turn out to have arrived.
     """
-    replay = _get_replay_or_404(request, replay_id)
+    replay = get_replay_or_404(get_request_rights(request), replay_id)
     again, lines = request.POST.get("do") == "again", _get_selected_message_keys(request, replay)
     actor, consent, back = (
         get_request_actor(request),
@@ -124,13 +124,6 @@ def _get_selected_message_keys(request: HttpRequest, replay: Replay) -> list[tup
 
 def _has_matching_id(row: LedgerMessage, ids: set[str]) -> bool:
     return row.message_id in ids or row.replay_key in ids
-
-
-def _get_replay_or_404(request: HttpRequest, replay_id: int) -> Replay:
-    replay = get_visible_replay(get_request_rights(request), replay_id)
-    if replay is None:
-        raise Http404("This replay does not exist, or you don't have access to it.")
-    return replay
 
 
 urlpatterns: list[URLPattern] = [

@@ -13,7 +13,7 @@ from brokers.messages.sending.preparing.dry_run_report import DryRun, RetryQuest
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.confirmations.views import ConfirmationPrompt
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.forms.replay import ReplayForm
 from dashboard.messages.queries.replays.checks import PreReplayCheck
 from dashboard.messages.queries.replays.dry_run import DryRunSummary
@@ -24,7 +24,7 @@ _SALT: Final = "dry run summary"
 
 @dataclass(frozen=True, slots=True)
 class ReplayPreview:
-    request: ReplayRequest
+    request: JobRequest
     report: DryRun
     summary: DryRunSummary
     title: str
@@ -50,12 +50,18 @@ class ReplayPreview:
         return [risk for risk in self.report.risks if risk.code is not RiskCode.RETRIES_UNKNOWN]
 
     @property
+    def _drops_key(self) -> bool:
+        """Whether the user cleared “Keep the routing key”, which only a queue target has."""
+        target = self.request.spec.target
+        return target is not None and target.kind in {"own_queue", "queue"} and not target.keep_routing_key
+
+    @property
     def may_declare_exchanges(self) -> bool:
-        return self.request.keep_routing_key and bool(self.report.why)
+        return not self._drops_key and bool(self.report.why)
 
     @property
     def must_keep_key(self) -> bool:
-        return not self.request.keep_routing_key and bool(self.report.replay_exchanges)
+        return self._drops_key and bool(self.report.replay_exchanges)
 
     @property
     def signed_summary(self) -> str:

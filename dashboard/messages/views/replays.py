@@ -20,7 +20,7 @@ from dashboard.messages.forms.replay import parse_replay_rate
 from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import Show, parse_page_number, parse_replay_filter
 from dashboard.messages.queries.replays.replay_list import build_replay_list
-from dashboard.messages.queries.replays.visible_replays import get_visible_replay
+from dashboard.messages.queries.replays.visible_replays import get_replay_or_404
 
 _SHOWS = ((Show.ALL, "All"), (Show.LIVE, "In progress"), (Show.FAILED, "Failed"))
 
@@ -62,10 +62,10 @@ def replay_detail(request: HttpRequest, replay_id: int) -> HttpResponse:
 @require_POST
 def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Pause, resume or cancel a replay. When resuming, the user can also change its rate limit and protection."""
-    replay = get_visible_replay(get_request_rights(request), replay_id)
+    replay = get_replay_or_404(get_request_rights(request), replay_id)
     verb = next((verb for verb in replay_controls.VERBS if verb == request.POST.get("do")), None)
-    if replay is None or verb is None:
-        raise Http404("This replay does not exist, or you don't have access to it.")
+    if verb is None:
+        raise Http404("Unknown action.")
     actor = get_request_actor(request)
     try:
         if verb == "resume" and "rate" in request.POST:
@@ -89,9 +89,7 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
 
 @require_POST
 def answer_retry_question(request: HttpRequest, replay_id: int) -> HttpResponse:
-    replay = get_visible_replay(get_request_rights(request), replay_id)
-    if replay is None:
-        raise Http404("This replay does not exist, or you don't have access to it.")
+    replay = get_replay_or_404(get_request_rights(request), replay_id)
     try:
         answer_that_consumer_doesnt_retry(get_request_actor(request), replay, request.POST.get("queue", ""))
     except ActionRefusedError as error:

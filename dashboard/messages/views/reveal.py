@@ -3,7 +3,7 @@
 from http import HTTPStatus
 from typing import Any, Final
 
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
@@ -31,7 +31,7 @@ from dashboard.messages.queries.message_view import MessageEvent, build_download
 from dashboard.messages.queries.peek_callout import parse_peek_count
 from dashboard.messages.queries.replays.ledger import find_ledger_messages
 from dashboard.messages.queries.replays.page import build_ledger_row
-from dashboard.messages.queries.replays.visible_replays import get_visible_replay
+from dashboard.messages.queries.replays.visible_replays import get_replay_or_404
 
 _LEDGER_ROWS: Final = 100
 
@@ -109,9 +109,7 @@ def _parse_message_position(request: HttpRequest) -> int:
 def reveal_replay_ledger(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Ask the user for a reason, then show a replay's unmasked message IDs and routing keys."""
     rights = get_request_rights(request)
-    replay = get_visible_replay(rights, replay_id)
-    if replay is None:
-        raise Http404("This replay does not exist, or you don't have access to it.")
+    replay = get_replay_or_404(rights, replay_id)
     if request.method == "GET":
         for permission in (Permission.PEEK, Permission.REVEAL):
             require_permission(rights, permission, replay.job.broker, replay.spec.vhost)

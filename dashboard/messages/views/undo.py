@@ -1,6 +1,6 @@
 """The dialogs that put back or erase the messages that a job removed."""
 
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
@@ -16,14 +16,14 @@ from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.messages.actions.erase import describe_erasure, erase_job_copies, preview_erasure
 from dashboard.messages.actions.put_back import require_undo_copies, returns_to_archive, start_undo_put_back
 from dashboard.messages.queries.replays.undo import describe_duplicate_risk
-from dashboard.messages.queries.replays.visible_replays import Replay, get_visible_replay
+from dashboard.messages.queries.replays.visible_replays import get_replay_or_404
 from dashboard.messages.views.erase import confirm_and_erase
 from dashboard.messages.views.selection_actions import render_action_error
 
 
 @require_http_methods(["GET", "POST"])
 def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
-    replay = _get_replay_or_404(request, replay_id)
+    replay = get_replay_or_404(get_request_rights(request), replay_id)
     actor = get_request_actor(request)
     back_url = reverse("pages:replay", args=[replay_id])
     try:
@@ -51,7 +51,7 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
 
 @require_http_methods(["GET", "POST"])
 def erase_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
-    job = _get_replay_or_404(request, replay_id).job
+    job = get_replay_or_404(get_request_rights(request), replay_id).job
     actor = get_request_actor(request)
     return confirm_and_erase(
         request,
@@ -59,13 +59,6 @@ def erase_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
         lambda consent: describe_erasure(erase_job_copies(actor, job, consent)),
         reverse("pages:replay", args=[replay_id]),
     )
-
-
-def _get_replay_or_404(request: HttpRequest, replay_id: int) -> Replay:
-    replay = get_visible_replay(get_request_rights(request), replay_id)
-    if replay is None:
-        raise Http404("This replay does not exist, or you don't have access to it.")
-    return replay
 
 
 urlpatterns: list[URLPattern] = [

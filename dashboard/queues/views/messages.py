@@ -23,6 +23,7 @@ from brokers.messages.content.reading import load_content_reader, load_queue_rea
 from brokers.messages.index.segments import find_message
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.jobs.archive import archiving
+from brokers.messages.ledger.spec import ArchiveSpec
 from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
 from brokers.messages.reading.peek.filtering import PeekFilter, Scan, group_peeked_messages
 from brokers.messages.reading.peek.streams import parse_stream_offset
@@ -39,7 +40,7 @@ from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.responses import redirect_with_full_page_load
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.replay_authorization import authorize_replay
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.queries.archive import get_archive_url
@@ -173,8 +174,8 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
     actor = get_request_actor(request)
     if count > _ARCHIVE_AT_ONCE:
         check_no_active_replay(broker, queue.vhost, queue.name)
-        archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
-        job = start_audited_replay(authorize_replay(actor, broker, archive, "start"), archive, NO_CONSENT)
+        archive = JobRequest(broker, ArchiveSpec(queue.vhost, queue.name, first=count), broker)
+        job = start_audited_replay(authorize_replay(actor, archive, "start"), archive, NO_CONSENT)
         return redirect_with_full_page_load(request, reverse("pages:replay", args=[job.pk]))
     archived = acting.archive_messages(actor, broker, queue.vhost, queue.name, count, at_most_s=_ARCHIVE_AT_MOST_S)
     messages.success(request, f"Archived {format_message_count(len(archived.ids))}. {archived.fewer}".strip())

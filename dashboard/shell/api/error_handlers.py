@@ -6,12 +6,15 @@ from ninja import NinjaAPI
 from ninja.errors import HttpError, ValidationError
 
 from brokers.core.text.field_errors import describe_pydantic_error
+from brokers.jobs.services import JobError
 from brokers.messages.errors import ContentUnavailableError
+from brokers.messages.index.store import ScanUnavailableError
 from brokers.registry.services import InvalidBrokerError
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.common.confirmations.api import describe_required_confirmation
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.core.api.errors import ProblemError, build_error_response
+from dashboard.messages.actions.replay_request import InvalidReplayError
 
 
 def install_error_handlers(api: NinjaAPI) -> None:
@@ -25,7 +28,9 @@ def install_error_handlers(api: NinjaAPI) -> None:
     handle(PermissionDenied)(lambda _, error: build_error_response(403, str(error)))
     handle(ActionRefusedError)(lambda _, error: build_error_response(409, str(error)))
     handle(ConfirmationRequiredError)(lambda _, error: build_error_response(409, describe_required_confirmation(error)))
-    handle(ContentUnavailableError)(lambda _, error: build_error_response(409, error.detail))
+    for conflict in (ContentUnavailableError, JobError, ScanUnavailableError):
+        handle(conflict)(lambda _, error: build_error_response(409, str(error)))
+    handle(InvalidReplayError)(_handle_invalid_replay)
     handle(InvalidBrokerError)(lambda _, error: build_error_response(422, errors=error.errors))
     handle(ValidationError)(_handle_validation_error)
     # Ninja raises this for missing authentication and for invalid JSON.
@@ -35,6 +40,13 @@ def install_error_handlers(api: NinjaAPI) -> None:
         )
     )
     handle(Exception)(_reraise_error)
+
+
+def _handle_invalid_replay(_request: HttpRequest, error: InvalidReplayError) -> HttpResponse:
+    if not error.field:
+        return build_error_response(422, str(error))
+    field = "to_broker_id" if error.field == "to_broker" else error.field
+    return build_error_response(422, errors={field: str(error)})
 
 
 def _handle_validation_error(_request: HttpRequest, error: ValidationError) -> HttpResponse:

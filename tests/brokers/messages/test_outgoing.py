@@ -3,12 +3,12 @@
 from django.http import QueryDict
 
 from brokers.messages.content.replay_headers import REPLAY_KEY, read_publish_id
-from brokers.messages.ledger.spec import Target
+from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.sending.preparing.outgoing import REPLAYS, MessagePreparer
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import DEFAULTS
 from dashboard.messages.forms.replay import ReplayForm
 from tests.support.cases import all_cases
 
@@ -140,10 +140,12 @@ def test_message_of_unknown_origin_is_not_sent():
 
 
 def test_limit_of_three_replays_per_message_can_be_overridden() -> None:
-    assert ReplayRequest("/", "dlq").job_spec.hold_after == 3
+    assert DEFAULTS.hold_after == 3
     form = ReplayForm(QueryDict("vhost=/&name=dlq&often=1"))
     assert form.is_valid()
-    often = form.to_replay_request(None).job_spec.hold_after
+    spec = form.to_spec()
+    assert isinstance(spec, ReplaySpec)
+    often = spec.hold_after
     assert preparer().prepare(build_message((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held
     made = MessagePreparer(Target(), "token", hold_after=often, impersonates=False)
     assert not made.prepare(build_message((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held

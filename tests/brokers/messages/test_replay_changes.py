@@ -44,7 +44,7 @@ def test_previews_match_the_delivered_message(broker, vhost, monkeypatch):
     selected = scan_sample.ScanSelectionSummary(scan, select_messages(scan, Selection()))
 
     report = dry_run_replay(registered, spec)
-    assert forecast_replay_from_scan(selected, spec, registered, (registered, vhost)).changes == report.changes
+    assert forecast_replay_from_scan(selected, spec, registered, registered).changes == report.changes
     replay(registered, vhost, **options)
 
     method, properties, _ = shop.take("work")[0]

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.ledger.spec import REPLAY
+from brokers.messages.ledger.spec import REPLAY, DeleteSpec, ReplaySpec, Target
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.store import storage
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -23,7 +23,7 @@ from dashboard.integrations.mcp.write_tools import replay_messages
 from dashboard.management.commands.replay import Command
 from dashboard.messages.actions import replay_request, replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import JobRequest
 from tests.integrations.mcp.test_acting_tools import extract_confirmation_code, set_caller
 from tests.messages.pages.conftest import register_queue
 from tests.messages.replays.dialogs import Dialog
@@ -164,13 +164,14 @@ def test_mcp_denial_is_audited(untouched_broker):
 
 
 def test_decision_covers_no_other_source_target_or_deletion(untouched_broker):
-    request = ReplayRequest("/", "dead")
-    access = authorize_replay(audit.get_command_line_actor(), untouched_broker, request)
+    broker = untouched_broker
+    request = JobRequest(broker, ReplaySpec("/", "dead"), broker)
+    access = authorize_replay(audit.get_command_line_actor(), request)
     for change in (
-        {"vhost": "b", "to_vhost": "/"},
-        {"to_vhost": "b"},
-        {"to_broker": make_broker()},
-        {"away": "nowhere"},
+        {"spec": ReplaySpec("b", "dead", target=Target(vhost="/"))},
+        {"spec": ReplaySpec("/", "dead", target=Target(vhost="b"))},
+        {"target_broker": make_broker()},
+        {"spec": DeleteSpec("/", "dead")},
     ):
         start = partial(replays.start_audited_replay, consent=NO_CONSENT)
         for action in (start, replays.simulate_replay, replays.refresh_dry_run):

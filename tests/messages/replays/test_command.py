@@ -154,9 +154,9 @@ WRONG = [
         "must be different from the queue being replayed",
     ),
     (("shop", "V", "dead", "--key", "k"), "A routing key requires a target exchange"),
-    (("shop", "V", "dead", "--first", "0"), "The number of messages must be at least 1."),
+    (("shop", "V", "dead", "--first", "0"), "first: Must be at least 1."),
     (("shop", "V", "dead", "--rate", "nan"), "Enter a rate"),
-    (("shop", "V", "dead", "--rate", "0"), "The rate must be"),
+    (("shop", "V", "dead", "--rate", "0"), "rate: Must be greater than 0."),
     (("shop", "V", "d" * 256), "limited to 255 bytes"),
 ]
 

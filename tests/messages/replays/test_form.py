@@ -23,8 +23,9 @@ def test_form_and_api_share_the_same_filter_limit() -> None:
 def test_names_keep_their_spaces() -> None:
     form = submit(name=" dlq ", to="queue", to_queue=" work ", first=" 1,000 ")
     assert form.is_valid()
-    request = form.to_replay_request(None)
-    assert (request.queue, request.to_queue, request.first) == (" dlq ", " work ", 1000)
+    spec = form.to_spec()
+    assert spec.target is not None
+    assert (spec.queue, spec.target.queue, spec.first) == (" dlq ", " work ", 1000)
 
 
 @all_cases(("name", "value"), [("first", "0"), ("first", "1,5"), ("canary", "9" * 20), ("rate", "nan"), ("rate", "0")])

@@ -1,9 +1,10 @@
 """Predicts where a replay would route its messages, without publishing any."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from itertools import islice
 
 import msgspec
 
@@ -11,6 +12,7 @@ from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message
+from brokers.messages.jobs.archive.archiving import get_archived_messages
 from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.jobs.preview.subscribers import SubscriberCheck
 from brokers.messages.jobs.preview.target_forecast import forecast_pauses, forecast_unsendable_messages
@@ -21,7 +23,9 @@ from brokers.messages.jobs.preview.target_warnings import (
     extrapolate_counts,
 )
 from brokers.messages.jobs.replay.replay_pass import require_no_resource_alarm
+from brokers.messages.jobs.sources.archive_source import row_to_delivery
 from brokers.messages.jobs.sources.queue_source import describe_replay_refusal
+from brokers.messages.jobs.sources.undo_source import iter_source_messages
 from brokers.messages.ledger.redeliveries import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
 from brokers.messages.ledger.spec import MessageSelection, Spec
 from brokers.messages.reading.consuming.memory_budget import REORDERED
@@ -33,7 +37,15 @@ from brokers.messages.reading.queues.unacked import count_messages_held_by_consu
 from brokers.messages.reading.read_decision import decide_read
 from brokers.messages.sending.batch import Preparer
 from brokers.messages.sending.preparing.changes import ChangeCounter
-from brokers.messages.sending.preparing.dry_run_report import OTHER_KEYS, DryRun, Duplicates, HeldBackCount, Risk, Way
+from brokers.messages.sending.preparing.dry_run_report import (
+    DAMAGED,
+    OTHER_KEYS,
+    DryRun,
+    Duplicates,
+    HeldBackCount,
+    Risk,
+    Way,
+)
 from brokers.messages.sending.preparing.outgoing import Outgoing
 from brokers.messages.sending.preparing.preparation import build_message_preparer
 from brokers.messages.sending.preparing.risks import RiskCheck
@@ -42,6 +54,10 @@ from brokers.messages.sending.preparing.selection_filter import ReplayFilter
 from brokers.messages.sending.routing.destination import Destination
 from brokers.messages.sending.routing.exchanges import TargetExchanges
 from brokers.messages.sending.routing.origin import load_source_finder
+from brokers.messages.store.damage import get_damaged_segments
+from brokers.messages.store.notes import get_duplicate_warning
+from brokers.messages.store.storage import iter_loaded_messages
+from brokers.messages.store.undo_copies import count_damaged_copies
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import CodecError
@@ -76,10 +92,10 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     refusal = describe_replay_refusal(plan, facts, spec.queue)
     if refusal:
         raise ReplayError(refusal)
-    where = target or broker, spec.target_vhost
+    target = target or broker
     if plan.method is not PeekMethod.RETURN or plan.may_archive_all:
         why = f"No messages were read. {describe_peek(plan, facts, spec.queue).title}"
-        report = forecast_replay_without_reading(spec, broker, where, total, why)
+        report = forecast_replay_without_reading(spec, broker, target, total, why)
         return replace(report, needs_policy=needs_policy_consent(facts) and Note.UNTESTED_VERSION not in plan.notes)
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.
@@ -97,7 +113,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         )
 
     departed = load_redelivery_tracker(broker, spec.vhost, spec.queue, is_quorum=facts.queue_type == "quorum")
-    with _open_forecast(spec, broker, where, departed) as forecast:
+    with _open_forecast(spec, broker, target, departed) as forecast:
         peek = peeking.peek_queue(
             broker,
             spec.vhost,
@@ -114,7 +130,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     held = count_messages_held_by_consumers(
         broker, spec.vhost, spec.queue, info.record, counted.ready, counted.consumers
     )
-    report = replace(forecast.build_report(total, *where), held_by_consumers=held, stopped_early=why)
+    report = replace(forecast.build_report(total), held_by_consumers=held, stopped_early=why)
     if not archived:
         return report
     return replace(
@@ -122,21 +138,19 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     )
 
 
-def forecast_replay_without_reading(
-    spec: Spec, source: Broker, where: tuple[Broker, str], total: int, why: str
-) -> DryRun:
+def forecast_replay_without_reading(spec: Spec, source: Broker, target: Broker, total: int, why: str) -> DryRun:
     """Report what is known from the number of messages alone. Raises BrokerError."""
     report = DryRun(total, 0, why=why, risks=_list_queue_risks(spec, source))
-    target = spec.target
-    if target is None or target.kind != "queue":
+    if spec.target is None or spec.target.kind != "queue":
         return report
-    topology = fetch_topology(*where)
+    queue = spec.target.queue
+    topology = fetch_topology(target, spec.target_vhost)
     count = min(total, spec.first or total)
     if spec.max_backlog is None:
-        full = describe_overflows(*where, topology, Counter({target.queue: count}), 0)
+        full = describe_overflows(target, spec.target_vhost, topology, Counter({queue: count}), 0)
     else:
-        full = forecast_pauses(spec, where[0], topology, {target.queue: (Destination(), count)}, 0)
-    lost = "" if target.keep_routing_key else describe_rejection_risk(target.queue, topology)
+        full = forecast_pauses(spec, target, topology, {queue: (Destination(), count)}, 0)
+    lost = "" if spec.target.keep_routing_key else describe_rejection_risk(queue, topology)
     return replace(report, lost_if_rejected=lost, full=full)
 
 
@@ -145,25 +159,28 @@ def _list_queue_risks(spec: Spec, source: Broker) -> tuple[Risk, ...]:
     return RiskCheck(spec, source, source, Topology({}, {}, ())).list_risks()
 
 
-def forecast_replay_of_messages(
-    messages: Iterable[tuple[Delivery, str, str]], spec: Spec, source: Broker, where: tuple[Broker, str], total: int
-) -> DryRun:
-    """Predict the result of replaying messages that are already loaded. Raises BrokerError.
+def forecast_replay_of_stored_messages(spec: Spec, source: Broker, target: Broker, total: int) -> DryRun:
+    """Predict the result of replaying `total` archived messages or undo copies.
 
-    `messages` holds (message, duplicate warning, failure group key) tuples. `where` is the target broker and vhost.
+    Raises BrokerError or ArchiveUnreadableError.
     """
-    departed = RedeliveryTracker(
-        doubted=load_possibly_sent_messages(source, spec.vhost, spec.queue, undo_of=spec.undo_of)
-    )
-    with _open_forecast(spec, source, where, departed) as forecast:
-        for message, doubt, group_key in messages:
-            forecast.add_message(message, doubt, group_key)
-    return forecast.build_report(total, *where)
+    most = EXAMINED_AT_MOST if spec.select.selects_all else SEARCHED_AT_MOST
+    doubts = load_possibly_sent_messages(source, spec.vhost, spec.queue, undo_of=spec.undo_of)
+    with _open_forecast(spec, source, target, RedeliveryTracker(doubted=doubts)) as forecast:
+        if spec.undo_of is None:
+            rows = get_archived_messages(source, spec.vhost, spec.queue)
+            for row in iter_loaded_messages(rows.values_list("pk", flat=True)[:most]):
+                forecast.add_message(row_to_delivery(row), get_duplicate_warning(row), row.group_key)
+            damaged = rows.filter(segment__in=get_damaged_segments()).count()
+        else:
+            for copy in islice(iter_source_messages(spec.undo_of), most):
+                forecast.add_message(copy.raw, str(copy.doubt.label))
+            damaged = count_damaged_copies(spec.undo_of)
+    forecast.add_damaged_messages(damaged)
+    return forecast.build_report(total)
 
 
-def forecast_replay_from_scan(
-    scanned: ScanSelectionSummary, spec: Spec, source: Broker, where: tuple[Broker, str]
-) -> DryRun:
+def forecast_replay_from_scan(scanned: ScanSelectionSummary, spec: Spec, source: Broker, target: Broker) -> DryRun:
     """Predict the result of replaying scanned messages, without reading the queue.
 
     Raises BrokerError or ScanUnavailableError.
@@ -183,17 +200,15 @@ def forecast_replay_from_scan(
             risks=_list_queue_risks(spec, source),
         )
     unfiltered = msgspec.structs.replace(spec, select=MessageSelection())
-    with _open_forecast(unfiltered, source, where, RedeliveryTracker()) as forecast:
+    with _open_forecast(unfiltered, source, target, RedeliveryTracker()) as forecast:
         forecast.add_scanned_messages(scanned, skipped, held)
-    return forecast.build_report(count, *where)
+    return forecast.build_report(count)
 
 
 @contextmanager
-def _open_forecast(
-    spec: Spec, source: Broker, where: tuple[Broker, str], departed: RedeliveryTracker
-) -> Iterator[_Forecast]:
+def _open_forecast(spec: Spec, source: Broker, target: Broker, departed: RedeliveryTracker) -> Iterator[_Forecast]:
     """Yield a forecast that can check the management user's permissions. Raises BrokerError."""
-    target, vhost = where
+    vhost = spec.target_vhost
     topology = fetch_topology(target, vhost)
     sources = load_source_finder(source, spec, topology)
     with ExitStack() as stack:
@@ -230,6 +245,7 @@ class _Forecast:
         # Tracks the messages that may have left the queue before.
         self._departed = departed
         self._spec = spec
+        self._target = target
         self._target_kind = spec.target.kind if spec.target else ""
         self._paths = paths = sources.target_paths
         self._topology = paths.topology
@@ -274,8 +290,20 @@ class _Forecast:
         for message, count in scanned.iter_sample(skipped):
             self._route_message(message, count)
 
-    def build_report(self, total: int, broker: Broker, vhost: str) -> DryRun:
-        """Build the dry run's report for a source queue that holds `total` messages. Raises BrokerError."""
+    def add_damaged_messages(self, count: int) -> None:
+        if self._spec.first:
+            count = min(count, self._spec.first - self._chosen)
+        if count:
+            # Their size is unknown, so it must not lower the average.
+            self._size += count * self._size // max(1, self._chosen)
+            self._examined += count
+            self._chosen += count
+            self._stays[DAMAGED] += count
+
+    def build_report(self, total: int) -> DryRun:
+        """Build the dry run's report for a source that holds `total` messages. Raises BrokerError."""
+        broker = self._target
+        vhost = self._spec.target_vhost
         self._exclude_unavailable_targets(broker, vhost)
         spec, topology, ways = self._spec, self._topology, self._ways
         duplicates: Counter[str] = Counter()

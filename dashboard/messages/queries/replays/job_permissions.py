@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from brokers.jobs.models import Job
-from brokers.messages.ledger.spec import parse_replay_spec
+from brokers.messages.ledger.spec import Spec, parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import PermissionTarget, describe_missing_permission
 from dashboard.accounts.rights import Permission, Rights
@@ -14,10 +14,12 @@ class Requirement(NamedTuple):
     place: PermissionTarget
 
 
-def list_requirements(source: PermissionTarget, target: PermissionTarget, *, deletes: bool) -> list[Requirement]:
+def list_requirements(spec: Spec, broker: Broker | None, target_broker: Broker | None) -> list[Requirement]:
     """The target comes first, so that a refusal on the source never names a broker that the user can't see."""
+    source = _locate(broker, spec.vhost)
+    target = _locate(target_broker, spec.target_vhost)
     requirements = [Requirement(Permission.REPLAY, place) for place in dict.fromkeys((target, source))]
-    if deletes:
+    if spec.deletes:
         requirements.append(Requirement(Permission.PURGE, source))
     return requirements
 
@@ -29,8 +31,7 @@ def describe_missing_job_permission(rights: Rights, job: Job) -> str:
     while spec.settles and (earlier := Job.objects.filter(pk=spec.settles.job_id).first()):
         spec = parse_replay_spec(earlier.params)
     target = job.broker if spec.target_broker_id is None else Broker.objects.filter(pk=spec.target_broker_id).first()
-    places = _locate(job.broker, spec.vhost), _locate(target, spec.target_vhost)
-    for permission, place in list_requirements(*places, deletes=spec.deletes):
+    for permission, place in list_requirements(spec, job.broker, target):
         if not rights.has_permission(permission, place.broker.pk if place.broker else None, place.vhost or None):
             return describe_missing_permission(rights, permission, place.broker, place.vhost)
     return ""

@@ -45,9 +45,7 @@ class UndoCard:
         return self.count - self.unanswered
 
 
-def build_undo_notice(rights: Rights, offer: UndoOffer | None) -> UndoNotice | None:
-    if offer is None:
-        return None
+def build_undo_notice(rights: Rights, offer: UndoOffer) -> UndoNotice:
     has_link = offer.needs_administrator and rights.has_role(Role.ADMINISTRATOR)
     return UndoNotice(offer, reverse("pages:message_settings", fragment="storage") if has_link else "")
 

@@ -9,6 +9,7 @@ from itertools import islice
 
 from django.db.models import Q
 from django.db.models.fields.json import KT
+from django.http import Http404
 from django.urls import reverse
 
 from brokers.core.large_tables import iter_in_pages, match_unindexed
@@ -191,6 +192,13 @@ def get_visible_replay(rights: Rights, job_id: int) -> Replay | None:
     if job is None or not _can_view_vhost(rights, job.broker_id, str(job.params.get("vhost"))):
         return None
     return _build_replays_for_user(rights, [job])[0]
+
+
+def get_replay_or_404(rights: Rights, job_id: int) -> Replay:
+    replay = get_visible_replay(rights, job_id)
+    if replay is None:
+        raise Http404("This replay does not exist, or you don't have access to it.")
+    return replay
 
 
 def can_pause_replay(rights: Rights, replay: Replay) -> bool:
