@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import Final
 
 from brokers.messages.content.decoding.values import encode_json
-from brokers.messages.content.source.failure_site import FailureSite
+from brokers.messages.content.source.claims import FailureSite
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.libraries import Failure
 from brokers.rabbitmq.libraries.base import Message

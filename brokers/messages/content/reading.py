@@ -22,9 +22,8 @@ from brokers.messages.content.masking.message import MaskedMessage, mask_message
 from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.masking.values import mask_text
 from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
-from brokers.messages.content.source.claims import read_claims
+from brokers.messages.content.source.claims import Claims, FailureSite, read_claims
 from brokers.messages.content.source.failure_site import (
-    FailureSite,
     build_source_finders,
     find_failure_site,
     read_version_5_site,
@@ -37,7 +36,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from brokers.rabbitmq.dead_letters.deaths import Origin
-from brokers.rabbitmq.libraries import Failure, find_origin, read_failure, read_message
+from brokers.rabbitmq.libraries import Failure, read_failure, read_message
 from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.libraries.catalog import TYPE_HEADERS
 from brokers.rabbitmq.libraries.job_names import read_job_name
@@ -227,7 +226,7 @@ class Content:
         site = self._site
         # Unless the broker has such a queue, its name is only text from the message.
         if site.queue not in self._reader.source_finders[0].paths.topology.queues:
-            site = self._find_site(message, failure)
+            site = self._find_site(message, read_claims(message), failure)
         group = compute_group(message, failure, site, read_job_name(message), self.mapped_values)
         return replace(self._split_by_listener(group), key=self.group_key)
 
@@ -255,11 +254,11 @@ class Content:
         sites = {
             self._site,
             read_version_5_site(message, self._failure),
-            find_failure_site(message, build_source_finders(b"", self._reader.queue)),
+            find_failure_site(self._claims, build_source_finders(b"", self._reader.queue)),
         }
         if not self._site.queue:
             # The source may have been known until another queue began to fit too.
-            names = self._reader.source_finders[0].list_possible_sources(read_claims(message))
+            names = self._reader.source_finders[0].list_possible_sources(self._claims)
             sites |= {self._site._replace(queue=name) for name in sorted(names)[:_MAX_FORMER_SOURCES]}
         keys = {}
         for site, job_name, mapped in product(sites, {self._job_name, ""}, {self.mapped_values, NOT_MAPPED}):
@@ -282,17 +281,15 @@ class Content:
     @cached_property
     def unmasked_origin(self) -> Origin | None:
         """Where the headers say that the message was published. Use this for routing, never for display."""
-        return self._find_origin(self._original)
+        return self.mapped_values.apply_to_origin(self._claims.origin, self._original.routing_key)
 
     @property
     def origin(self) -> Origin | None:
         """Where the headers say that the message was published, with personal data masked."""
-        return self._find_origin(self.masked_message) if self.masked_value_count else self.unmasked_origin
-
-    def _find_origin(self, raw: RawMessage) -> Origin | None:
-        return self.mapped_values.apply_to_origin(
-            find_origin(read_message(raw.properties, raw.body, None, raw.exchange, raw.routing_key)), raw.routing_key
-        )
+        if not self.masked_value_count:
+            return self.unmasked_origin
+        claims = read_claims(_read_for_grouping(self.masked_message, None))
+        return self.mapped_values.apply_to_origin(claims.origin, self.masked_message.routing_key)
 
     def iter_body_fields(self) -> Iterator[tuple[str, str]]:
         """Yield a (path, text) pair for each field in the body, skipping fields that contain masked data.
@@ -351,13 +348,17 @@ class Content:
         return read_failure(self._message)
 
     @cached_property
-    def _site(self) -> FailureSite:
-        return self._find_site(self._message, self._failure)
+    def _claims(self) -> Claims:
+        return read_claims(self._message)
 
-    def _find_site(self, message: Message, failure: Failure) -> FailureSite:
+    @cached_property
+    def _site(self) -> FailureSite:
+        return self._find_site(self._message, self._claims, self._failure)
+
+    def _find_site(self, message: Message, claims: Claims, failure: Failure) -> FailureSite:
         if self._reader.grouping_version <= _LAST_HEADER_VERSION:
             return read_version_5_site(message, failure)
-        return find_failure_site(message, self._reader.source_finders)
+        return find_failure_site(claims, self._reader.source_finders)
 
     @property
     def _job_name(self) -> str:

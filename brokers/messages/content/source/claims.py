@@ -6,11 +6,13 @@ Any header can be inherited from an upstream message, left by an earlier replay 
 
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from typing import NamedTuple
 
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.dead_letters.deaths import (
     DEATH,
     DEATHS,
+    FAILED_IN,
     FIRST_EXCHANGE,
     FIRST_KEY,
     REPLAYS,
@@ -33,6 +35,13 @@ from brokers.rabbitmq.libraries.failures import (
 Address = tuple[bytes, bytes]
 
 
+class FailureSite(NamedTuple):
+    """A message's source queue, and RabbitMQ's reason for dead-lettering it there. Each is empty if unknown."""
+
+    queue: str = ""
+    reason: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Claims:
     """A message's claims. They have no times or counts, so that many messages share one value."""
@@ -52,6 +61,7 @@ class Claims:
     sent_to: str = ""
     has_replay_id: bool = False
     has_replay_count: bool = False
+    saved_site: FailureSite | None = None
 
 
 def read_claims(message: Message) -> Claims:
@@ -75,7 +85,16 @@ def read_claims(message: Message) -> Claims:
         sent_to=sent_to,
         has_replay_id=SENT_BY in message.headers,
         has_replay_count=REPLAYS in message.headers,
+        saved_site=read_saved_site(message),
     )
+
+
+def read_saved_site(message: Message) -> FailureSite | None:
+    """Return what *Put back* saved for grouping, because it had to remove the message's `x-death`."""
+    if FAILED_IN not in message.headers or DEATH in message.headers:
+        return None
+    reason, _, queue = message.get_text(FAILED_IN).partition(":")
+    return FailureSite(queue, reason)
 
 
 def _read_first_death(message: Message) -> Origin | None:

@@ -2,11 +2,10 @@
 
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import NamedTuple
 
-from brokers.messages.content.source.claims import read_claims
+from brokers.messages.content.source.claims import Claims, FailureSite, read_saved_site
 from brokers.messages.content.source.finder import SourceFinder
-from brokers.rabbitmq.dead_letters.deaths import DEATH, FAILED_IN
+from brokers.rabbitmq.dead_letters.deaths import DEATH
 from brokers.rabbitmq.libraries import Failure, find_origin
 from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.libraries.catalog import is_delay_queue
@@ -15,34 +14,28 @@ from brokers.topology.stored import unpack_topologies
 _unpack_topologies = lru_cache(maxsize=8)(unpack_topologies)
 
 
-class FailureSite(NamedTuple):
-    """A message's source queue, and RabbitMQ's reason for dead-lettering it there. Each is empty if unknown."""
-
-    queue: str = ""
-    reason: str = ""
-
-
 @lru_cache(maxsize=16)
 def build_source_finders(packed_topology: bytes, queue: str) -> tuple[SourceFinder, ...]:
     """The first finder still knows the deleted queues and bindings, so that a deletion changes no group's key."""
     return tuple(SourceFinder(queue, topology) for topology in _unpack_topologies(packed_topology))
 
 
-def find_failure_site(message: Message, finders: Sequence[SourceFinder]) -> FailureSite:
+def find_failure_site(claims: Claims, finders: Sequence[SourceFinder]) -> FailureSite:
     """Return the first finder's answer that names a queue."""
-    claims = read_claims(message)
+    if claims.saved_site:
+        return claims.saved_site
     site = FailureSite()
     for finder in finders:
-        site = FailureSite(*finder.find_failure_site(claims))
+        site = finder.find_failure_site(claims)
         if site.queue:
             break
-    return _read_saved_site(message) or site
+    return site
 
 
 def read_version_5_site(message: Message, failure: Failure) -> FailureSite:
     """Return what group keys had in place of the source queue up to version 5. Only stored keys need this."""
     site = FailureSite(message.get_text(b"x-first-death-queue"), message.get_text(b"x-first-death-reason"))
-    if saved := _read_saved_site(message):
+    if saved := read_saved_site(message):
         site = saved
     elif site.reason != "rejected" or b"expired" in message.headers.get(DEATH, b""):
         if origin := find_origin(message, with_history=False):
@@ -50,11 +43,3 @@ def read_version_5_site(message: Message, failure: Failure) -> FailureSite:
         elif is_delay_queue(site.queue):
             site = FailureSite()
     return site._replace(queue=site.queue or failure.consumer)
-
-
-def _read_saved_site(message: Message) -> FailureSite | None:
-    """Return the answer that *Put back* saved, because it had to remove the message's `x-death`."""
-    if FAILED_IN not in message.headers or DEATH in message.headers:
-        return None
-    reason, _, queue = message.get_text(FAILED_IN).partition(":")
-    return FailureSite(queue, reason)

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import cached_property, lru_cache
 
-from brokers.messages.content.source.claims import Address, Claims
+from brokers.messages.content.source.claims import Address, Claims, FailureSite
 from brokers.messages.content.source.paths import MessagePaths
 from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.dead_letters.queues import is_named_like_delay_queue
@@ -94,12 +94,11 @@ class SourceFinder:
         """Return the source that the queue's failure mapping names. The user has vouched for that field."""
         return self._build_source(claims, origin, origin.queue, has_conflict=False)
 
-    def find_failure_site(self, claims: Claims) -> tuple[str, str]:
-        """Return the source queue, and RabbitMQ's reason for dead-lettering the message there."""
+    def find_failure_site(self, claims: Claims) -> FailureSite:
         source = self.check_claims(claims)
         if not source.has_failed and claims.origin and claims.origin.queue == self._queue:
-            return self._queue, claims.origin.reason  # it is back in its work queue after a retry
-        return source.queue, source.origin.reason if source.origin else ""
+            return FailureSite(self._queue, claims.origin.reason)  # it is back in its work queue after a retry
+        return FailureSite(source.queue, source.origin.reason if source.origin else "")
 
     def list_possible_sources(self, claims: Claims) -> set[str]:
         return self._list_candidates(self.check_claims(claims).origin)

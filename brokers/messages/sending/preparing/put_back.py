@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Final
 
-from brokers.messages.content.source.claims import read_claims
+from brokers.messages.content.source.claims import Claims, read_claims
 from brokers.messages.content.source.failure_site import find_failure_site
 from brokers.messages.content.source.finder import Source, SourceFinder
 from brokers.messages.errors import ReplayError
@@ -25,7 +25,6 @@ from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, FIRST_USER, build_origin_headers
 from brokers.rabbitmq.libraries import read_message, records_origin
-from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -82,7 +81,7 @@ class PutBackPreparer:
         arrival = message.exchange, message.routing_key
         if self._sources.is_dead_letter_queue:
             return Source(None, "", arrival)
-        source = self._sources.check_claims(read_claims(_read_message(message)))
+        source = self._sources.check_claims(_read_claims(message))
         return Source(None, "", arrival) if source.has_failed else Source(None, self._queue, source.received)
 
     def _record_changes(self, message: Delivery, source: Source, destination: Destination) -> bytes:
@@ -94,7 +93,7 @@ class PutBackPreparer:
         if is_rerouted and (source.queue or not records_origin(message.properties)):
             added |= build_origin_headers(*received)
         if not self._keeps_deaths:
-            site = find_failure_site(_read_message(message), [self._sources])
+            site = find_failure_site(_read_claims(message), (self._sources,))
             if site.reason:
                 added[FAILED_IN] = Field("S", f"{site.reason}:{site.queue}".encode())
         user = get_text_property(message.properties, "user_id")
@@ -105,8 +104,8 @@ class PutBackPreparer:
         return edit_properties(message.properties, drop_headers=_COPIES, set_headers=added)
 
 
-def _read_message(message: Delivery) -> Message:
-    return read_message(message.properties, message.body, None, message.exchange, message.routing_key)
+def _read_claims(message: Delivery) -> Claims:
+    return read_claims(read_message(message.properties, message.body, None, message.exchange, message.routing_key))
 
 
 class QueueSpace:

@@ -1,6 +1,6 @@
 """Headers that are inherited, stale or forged, checked against a topology."""
 
-from brokers.messages.content.source.failure_site import find_failure_site
+from brokers.messages.content.source.claims import read_claims
 from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import Target
 from brokers.messages.sending.preparing.outgoing import MessagePreparer
@@ -155,7 +155,7 @@ def test_key_is_kept_unasked_if_the_error_route_depends_on_it():
 def test_group_names_the_queue_that_a_replay_chooses(place, headers, queue, key):
     name, exchange, arrival_key = place
     message = read_message(Sample(name, headers, "{}", {}).message.properties, b"{}", None, exchange, arrival_key)
-    assert find_failure_site(message, [SourceFinder(name, TOPOLOGY)]).queue == queue
+    assert SourceFinder(name, TOPOLOGY).find_failure_site(read_claims(message)).queue == queue
 
 
 def test_first_death_headers_name_the_source_if_x_death_was_dropped():
@@ -166,4 +166,4 @@ def test_first_death_headers_name_the_source_if_x_death_was_dropped():
 def test_message_that_is_back_after_a_retry_failed_in_its_own_queue():
     headers = died(LEDGER, ("retry.30s", "expired", "", "retry.30s"))
     message = read_message(Sample("ledger", headers, "{}", {}).message.properties)
-    assert find_failure_site(message, [SourceFinder("ledger", TOPOLOGY)]) == ("ledger", "rejected")
+    assert SourceFinder("ledger", TOPOLOGY).find_failure_site(read_claims(message)) == ("ledger", "rejected")
