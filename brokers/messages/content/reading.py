@@ -6,7 +6,6 @@ they publish the original bytes.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
 from itertools import product
 from typing import Any, Final
 
@@ -14,7 +13,7 @@ from django.utils.functional import cached_property
 
 from brokers.core import clock
 from brokers.messages.content.decoding.body import Body, BodyForm, decode_body
-from brokers.messages.content.decoding.selection import BodyHints
+from brokers.messages.content.decoding.hints import build_decoding_hints
 from brokers.messages.content.decoding.values import Binary, encode_json
 from brokers.messages.content.failure_details import FailureDetails, extract_failure_details
 from brokers.messages.content.grouping import VERSION, Group, compute_group, split_by_listener
@@ -32,13 +31,12 @@ from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.content.text_search import build_search_variants
 from brokers.messages.errors import MaskedExportError
 from brokers.rabbitmq.amqp.channel import Delivery
-from brokers.rabbitmq.amqp.fields import CodecError, Field
-from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties
+from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries import Failure, read_failure, read_message
 from brokers.rabbitmq.libraries.base import Message
-from brokers.rabbitmq.libraries.catalog import TYPE_HEADERS
 from brokers.rabbitmq.libraries.job_names import read_job_name
 from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
 from brokers.rabbitmq.libraries.traces import find_listener
@@ -62,9 +60,6 @@ MASKED_EXPORT: Final = (
     "This message was exported with masked values, so publishing it would lose data. Replay the original, "
     "or run `warren messages export` with --reveal REASON."
 )
-_TYPE_HEADERS: Final = tuple(dict.fromkeys((b"type", *TYPE_HEADERS, b"messageType", b"X-Protobuf-Message")))
-_SOURCE_QUEUE: Final = b"x-first-death-queue"
-_HINT_HEADERS: Final = frozenset((*_TYPE_HEADERS, _SOURCE_QUEUE))
 # The last grouping version that knew neither the topology nor job names.
 _LAST_HEADER_VERSION: Final = 5
 _MAX_FORMER_SOURCES: Final = 20
@@ -330,7 +325,7 @@ class Content:
 
     @cached_property
     def _decoded_body(self) -> Body:
-        hints = _build_decoding_hints(self._original.properties, self._reader.queue)
+        hints = build_decoding_hints(self._original.properties, self._reader.queue)
         return decode_body(self._original.body, hints, self._reader.settings.decoders)
 
     @cached_property
@@ -381,26 +376,6 @@ def validate_message_is_unmasked(message: RawMessage) -> RawMessage:
     if MASKED_HEADER in message.properties and get_raw_headers(message.properties, (MASKED_HEADER,)):
         raise InvalidMessageError(MASKED_EXPORT)
     return message
-
-
-def _build_decoding_hints(properties: bytes, queue: str) -> BodyHints:
-    try:
-        values, headers = split_properties(properties)
-    except CodecError:
-        return BodyHints(queues=(queue,))
-    texts = values.get("content_type", b""), values.get("content_encoding", b""), values.get("type", b"")
-    raw = [(name, value[:1005]) for name, value in headers if name in _HINT_HEADERS]
-    return _decode_hints(texts, tuple(raw), queue)
-
-
-@lru_cache(maxsize=256)
-def _decode_hints(texts: tuple[bytes, ...], raw_headers: tuple[tuple[bytes, bytes], ...], queue: str) -> BodyHints:
-    content_type, encoding, kind = (text.decode(errors="replace") for text in texts)
-    raw = dict(reversed(raw_headers))
-    # A raw string starts with a type tag and a 4-byte length.
-    headers = {name: value[5:].decode(errors="replace") for name, value in raw.items() if value[:1] in b"Sx"}
-    types = (kind, *(headers.get(name, "") for name in _TYPE_HEADERS))
-    return BodyHints(content_type, encoding, tuple(filter(None, types)), (queue, headers.get(_SOURCE_QUEUE, "")))
 
 
 def _flatten_fields(value: Any, path: str) -> Iterator[tuple[str, str]]:
