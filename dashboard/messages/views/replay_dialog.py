@@ -20,7 +20,6 @@ from brokers.messages.ledger.spec import HOLD_NONE, ArchiveSpec, DeleteSpec, Rep
 from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.messages.sending.routing.choices import is_chosen_for_a_listener
 from brokers.messages.sending.undo.availability import UndoOffer
-from brokers.messages.store.group_titles import find_group_title
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
@@ -40,6 +39,7 @@ from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource,
 from dashboard.messages.forms.replay import ReplayForm, parse_target_vhost
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.collected import replays_from_archive
+from dashboard.messages.queries.group_titles import find_group_title
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
 from dashboard.messages.queries.replays.checks import check_planned_replay
 from dashboard.messages.queries.replays.dialog_title import build_dialog_title

@@ -9,7 +9,7 @@ from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import load_state
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
-from brokers.messages.store.group_titles import find_group_title
+from dashboard.messages.queries.group_titles import find_group_title
 from dashboard.messages.queries.replays.progress import ReplayProgress
 from dashboard.messages.queries.replays.visible_replays import Replay
 
