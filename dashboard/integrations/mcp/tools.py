@@ -270,7 +270,7 @@ def _describe_collected_groups(broker: Broker, vhost: str, queue: str) -> list[s
         return ["The messages are still being grouped. Try again in a few seconds."]
     record_scan_view_in_audit_log(asker.actor, scan)
     return [
-        f"- {row.scanned.count} × {row.summary.title}. {row.summary.shared_text} Group {row.key}."
+        f"- {row.scanned.count} × {row.title}. {row.summary.shared_text} Group {row.key}."
         for row in build_group_rows(scan)[:_CAUSES]
     ]
 

@@ -14,6 +14,7 @@ from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership, load_owners
 from dashboard.core.cells import SparklinePaths
 from dashboard.core.sparkline import render_sparkline
+from dashboard.messages.queries.group_titles import build_group_title
 from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import get_scan_url
 
@@ -64,6 +65,10 @@ class DeadLetterGroupRow:
     def found_at(self) -> dt.datetime | None:
         """When Warren found the newest message, which must have failed before then."""
         return datetime_from_ms(self.scanned.found_ms) or self.scanned_at
+
+    @property
+    def title(self) -> str:
+        return build_group_title(self.summary)
 
     @property
     def trend(self) -> SparklinePaths | None:

@@ -146,6 +146,8 @@ def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> 
         return ScanSelection(scan, selection, selected, "", get_scan_url(scan))
     back_url = get_failure_group_url(broker.pk, vhost, queue, selection.groups[0], is_archive=scan.is_archive)
     summary = load_summary(scan, group)
+    if summary.heading != summary.name:
+        return ScanSelection(scan, selection, selected, summary.heading, back_url)
     return ScanSelection(scan, selection, selected, summary.title, back_url, summary.source_queue, summary.message_type)
 
 

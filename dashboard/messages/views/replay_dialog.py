@@ -265,7 +265,7 @@ class _ReplayDialog:
 
     def _list_selection_labels(self) -> set[str]:
         """Return the facts that say which messages the user chose. The others only describe those messages."""
-        labels = {"Failure group", "Filter", "Containing", "Search", "Selected", "Messages"}
+        labels = {"Failure group", "Message type", "Filter", "Containing", "Search", "Selected", "Messages"}
         return labels | {"Variant"} if self.form.selection.variants else labels
 
     def _render(self) -> HttpResponse:

@@ -261,7 +261,7 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     index, page = selected.index, Paginator(range(selected.count), PAGE_SIZE).get_page(request.GET.get("page"))
     messages = load_messages_for_display(scan, index, load_content_reader(name), selected.rows[list(page)])
     groups = scan.groups.filter(group__key__in=selection.groups).order_by("-count", "number")
-    names = [load_summary(scan, group).name for group in groups]
+    names = [load_summary(scan, group).heading for group in groups]
     filters = [
         (", ".join(dict.fromkeys(names)) or "Unknown group", replace(selection, groups=())),
         (
