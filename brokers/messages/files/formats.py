@@ -145,17 +145,17 @@ def _parse_go_time(value: object, name: str) -> int | None:
 def _build_message(exchange: object, key: object, properties: dict[str, Any], body: bytes) -> RawMessage:
     if properties.get("headers") is not None:
         headers = _require_object(properties["headers"], "headers")
-        properties = properties | {"headers": _convert_header(headers)["value"]}
+        properties = properties | {"headers": convert_untyped_header(headers)["value"]}
     message = message_from_json({"exchange": exchange, "routing_key": key, "properties": properties})
     return validate_message_is_unmasked(replace(message, body=body))
 
 
-def _convert_header(value: Any) -> Any:
+def convert_untyped_header(value: Any) -> Any:
     """Convert an untyped header to Warren's format. An object is always a table, even if it has a key named `type`."""
     if isinstance(value, dict):
-        return {"type": "table", "value": {name: _convert_header(member) for name, member in value.items()}}
+        return {"type": "table", "value": {name: convert_untyped_header(member) for name, member in value.items()}}
     if isinstance(value, list):
-        return [_convert_header(member) for member in value]
+        return [convert_untyped_header(member) for member in value]
     if isinstance(value, str) and value.startswith(BINARY_PREFIX):
         return {"type": "bytes", "value": {"base64": value.removeprefix(BINARY_PREFIX).replace("\n", "")}}
     return value

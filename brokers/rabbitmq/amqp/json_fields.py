@@ -132,15 +132,19 @@ def field_from_json(value: object, where: str, depth: int = 1) -> Field:
     """Convert `{"type": …, "value": …}` or a plain JSON value to a field. Raises `InvalidMessageError`.
 
     The type of a plain value is inferred. Integers become int32 or int64, other numbers become double, null becomes
-    void, lists become arrays, and objects without a `type` key become tables.
+    void, lists become arrays, and objects become tables. An object is typed only if its `type` names an AMQP type.
     """
-    if isinstance(value, Mapping) and "type" in value and value.keys() <= {"type", "value"}:
-        tag = _TAGS.get(value["type"]) if isinstance(value["type"], str) else None
-        if tag is None:
-            types = ", ".join(name for name in TYPES.values() if len(name) > 1)
-            raise InvalidMessageError(f"{where} has the unknown type {value['type']!r:.40}. Known types: {types}.")
-        return Field(tag, _value_from_json(tag, value.get("value"), where, depth))
-    return _infer_field_from_json(value, where, depth)
+    if not isinstance(value, Mapping) or (tag := _find_declared_tag(value)) is None:
+        return _infer_field_from_json(value, where, depth)
+    return Field(tag, _value_from_json(tag, value.get("value"), where, depth))
+
+
+def _find_declared_tag(value: Mapping[str, object]) -> str | None:
+    """Return the type code of `{"type": …, "value": …}`, or None if the object is an application's own table."""
+    name = value.get("type")
+    tag = _TAGS.get(name) if isinstance(name, str) else None
+    is_void = tag == "V" and len(value) == 1
+    return tag if is_void or value.keys() == {"type", "value"} else None
 
 
 def _infer_field_from_json(value: object, where: str, depth: int) -> Field:
@@ -264,7 +268,13 @@ def _parse_named_entry(value: object, where: str) -> tuple[bytes, object, str]:
         raise InvalidMessageError(f"{where} must be an object with name, type and value.")
     name = text_from_json(value["name"], f"{where}.name")
     rest = {key: member for key, member in value.items() if key != "name"}
-    return name, rest if "type" in rest else rest.get("value"), where
+    if "type" not in rest:
+        return name, rest.get("value"), where
+    typed = {"value": None} | rest
+    if _find_declared_tag(typed) is None:
+        types = ", ".join(known for known in TYPES.values() if len(known) > 1)
+        raise InvalidMessageError(f"{where} has the unknown type {rest['type']!r:.40}. Known types: {types}.")
+    return name, typed, where
 
 
 def _check_name_length(name: bytes, field: Field, where: str) -> Field:

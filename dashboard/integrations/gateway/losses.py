@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from brokers.messages.files.formats import convert_untyped_header
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
 from brokers.rabbitmq.errors import RejectedError
@@ -87,6 +88,8 @@ def _parse_message(body: Mapping[str, Any]) -> RawMessage:
     payload = str(body.get("payload", "")).encode()
     properties = body.get("properties")
     headers = properties.get("headers") if isinstance(properties, dict) else None
+    if isinstance(headers, dict):
+        headers = convert_untyped_header(headers)["value"]
     try:
         encoded = message_from_json({"properties": {"headers": headers or {}}}).properties
         return RawMessage(

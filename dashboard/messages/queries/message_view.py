@@ -232,7 +232,8 @@ def _format_header_value(value: Any) -> str:
 
 def _strip_amqp_types(value: Any) -> Any:
     if isinstance(value, dict):
-        if value.keys() == {"type", "value"}:
+        # A table can have members with these names too, but its members are objects.
+        if value.keys() == {"type", "value"} and isinstance(value["type"], str):
             return _strip_amqp_types(value["value"])
         return {name: _strip_amqp_types(member) for name, member in value.items()}
     return [_strip_amqp_types(member) for member in value] if isinstance(value, list) else value

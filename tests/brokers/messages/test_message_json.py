@@ -92,6 +92,30 @@ def test_type_name_aliases_are_accepted(name: str) -> None:
     assert decode_properties(message.properties).headers == ((b"n", Field("I", 3)),)
 
 
+@all_cases(
+    ("header", "members"),
+    [
+        ({"type": "order", "value": "x"}, {b"type": Field("S", b"order"), b"value": Field("S", b"x")}),
+        ({"type": 7, "value": "x"}, {b"type": Field("I", 7), b"value": Field("S", b"x")}),
+        ({"type": "order"}, {b"type": Field("S", b"order")}),
+        ({"type": "string"}, {b"type": Field("S", b"string")}),
+        (
+            {"type": "table", "value": {"type": "string", "value": "x"}},
+            {b"type": Field("S", b"string"), b"value": Field("S", b"x")},
+        ),
+    ],
+)
+def test_a_table_can_have_a_member_named_type(header: dict[str, Any], members: dict[bytes, Field]) -> None:
+    message = message_from_json({"headers": {"tv": header}})
+    assert decode_properties(message.properties).headers == ((b"tv", Field("F", tuple(members.items()))),)
+    assert message_from_json(message_to_json(message)) == message
+
+
+def test_void_needs_no_value() -> None:
+    message = message_from_json({"headers": {"v": {"type": "void"}}})
+    assert decode_properties(message.properties).headers == ((b"v", Field("V", None)),)
+
+
 def test_missing_fields_are_empty() -> None:
     assert message_from_json({}) == RawMessage(b"", b"", NONE, b"")
     assert message_from_json({"headers": {}, "properties": None, "body": "x"}) == RawMessage(b"", b"", NONE, b"x")
@@ -112,8 +136,9 @@ WRONG: list[tuple[Any, str]] = [
     ({"headers": "x"}, "headers must be a JSON object"),
     ({"headers": 0}, "headers must be a JSON object"),
     ({"headers": {"x": {"type": "int8", "value": 300}}}, "headers.x is 300, but int8 must be between -128 and 127"),
-    ({"headers": {"x": {"type": "int", "value": 3}}}, "headers.x has the unknown type 'int'"),
-    ({"headers": {"x": {"type": ["int8"], "value": 3}}}, "headers.x has the unknown type"),
+    ({"headers": [{"name": "x", "type": "int", "value": 3}]}, "has the unknown type 'int'"),
+    ({"headers": [{"name": "x", "type": ["int8"], "value": 3}]}, "has the unknown type"),
+    ({"headers": [{"name": "x", "type": "string"}]}, "must be text"),
     ({"headers": {"x": {"type": "string", "value": 3}}}, "headers.x must be text"),
     ({"headers": {"x": {"type": "bool", "value": "yes"}}}, "headers.x must be true or false"),
     ({"headers": {"x": {"type": "void", "value": 1}}}, "can't have a value"),
