@@ -13,7 +13,7 @@ from brokers.core import clock, leases
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.messages.follow import budget, safety
-from brokers.messages.follow.safety import NO_OBSTACLE
+from brokers.messages.follow.safety import NO_OBSTACLE, ReasonCode
 from brokers.messages.followed import give_way
 from brokers.messages.followed.models import AutoScanQueue, AutoScanSchedule
 from brokers.messages.ledger.replay_job import build_queue_lock_key
@@ -61,7 +61,10 @@ def read_whole_queue(running: RunningJob, broker: Broker, each: Callable[[Peeked
         report = read.run()
         outcome = {**NO_OBSTACLE._asdict(), "has_qualified": True}
     except _UnsafeError as error:
-        outcome = error.obstacle._asdict()
+        # The end of a replay wouldn't remove these obstacles, so they stay visible.
+        lasting = row.filter(reason_code__in=(ReasonCode.NEEDS_POLICY, ReasonCode.UNCOLLECTABLE))
+        if error.obstacle != safety.REPLAYING or not lasting.exists():
+            outcome = error.obstacle._asdict()
         raise StopJob(Reason.CANCELLED) from error
     except queue_lock.QueueBusyError as error:
         raise StopJob(Reason.CANCELLED) from error

@@ -43,7 +43,7 @@ _ARCHIVE_REMEDY: Final = "Move its messages to the archive."
 _RETRIES: Final = "Warren will try again."
 CONSUMERS: Final = Obstacle(
     "The queue has consumers, and a peek would withhold messages from them.",
-    "Following resumes when it has none.",
+    "Warren can follow it when it has none.",
     ReasonCode.CONSUMERS,
 )
 TOO_LARGE: Final = Obstacle(
@@ -60,14 +60,14 @@ LOW_MEMORY: Final = Obstacle("The broker is low on memory.", _RETRIES)
 FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} Peek at the queue to see the error.")
 INTERRUPTED: Final = Obstacle(
     "Two reads in a row lost their connection while receiving messages.",
-    "Peek at the queue to see the error. Warren resumes after a read succeeds.",
+    "Peek at the queue to see the error. Warren tries again after a read succeeds.",
     ReasonCode.INTERRUPTED,
 )
 FORBIDDEN: Final = Obstacle(
     "RabbitMQ denied access to the queue.", "Grant Warren’s management user the read and configure permissions on it."
 )
 REPLAYING: Final = Obstacle(
-    "A replay is using the queue.", "Following resumes when the replay ends or is canceled.", ReasonCode.REPLAYING
+    "A replay is using the queue.", "Warren checks it again when the replay ends or is canceled.", ReasonCode.REPLAYING
 )
 DELIVERY_COUNT_RISK: Final = (
     "Before RabbitMQ 4.3, each peek raises the delivery counts in a quorum queue. If a policy change or an upgrade "

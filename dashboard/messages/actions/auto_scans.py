@@ -170,7 +170,7 @@ def _check_queues(actor: Actor, rule: AutoScanRule, keys: set[QueueKey], *, allo
         if obstacle := queue.collect.obstacle:
             remedy = obstacle.remedy
             if obstacle.reason_code == ReasonCode.NEEDS_POLICY:
-                remedy = "Allow the policy that removes the limit (allow_policy in the API)."
+                remedy = "Select “Remove the delivery limit”, or pass allow_policy in the API."
             raise ActionRefusedError(
                 f"{queue.name} can’t be followed this way. {obstacle.reason} {remedy} Nothing was changed."
             )

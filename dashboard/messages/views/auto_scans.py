@@ -17,6 +17,7 @@ from django.views.decorators.http import require_http_methods
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.core.units.patterns import escape_glob, format_pattern_list
 from brokers.core.units.plurals import format_count_with_noun
+from brokers.messages.follow.safety import RAISES_COUNTS, ReasonCode
 from brokers.messages.follow.status import find_collecting_rule
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.followed.models import AutoScanRule, FollowMode
@@ -78,6 +79,9 @@ def add_rule(request: HttpRequest) -> HttpResponse:
         )
     except ActionRefusedError as error:
         return _render_choice(request, rule, rule.mode, str(error))
+    if rule.only_queue and (option := _find_missing_option(rule, change.checked)):
+        problem = f"Warren isn’t following {rule.only_queue[1]} yet. To continue, select “{option}”."
+        return _render_choice(request, rule, rule.mode, problem)
     shared = [one.key for one in change.checked if one.other_reader and one.key not in values["accepted_queues"]]
     if shared and rule.mode == FollowMode.COLLECT:
         warning = f"Saved, but another reader stops Warren from following {_name_queues(shared)}."
@@ -117,6 +121,17 @@ def confirm_retention(request: HttpRequest, queue_id: int) -> HttpResponse:
     return redirect(back)
 
 
+def _find_missing_option(rule: AutoScanRule, checked: list[QueuePreview]) -> str:
+    """Return the label of the checkbox that would let Warren follow a queue, or ""."""
+    for queue in checked:
+        obstacle = queue.get_verdict(rule.mode).obstacle
+        if obstacle == RAISES_COUNTS:
+            return "Allow raising delivery counts"
+        if obstacle and obstacle.reason_code == ReasonCode.NEEDS_POLICY:
+            return "Remove the delivery limit"
+    return ""
+
+
 def _read_link(request: HttpRequest) -> dict[str, str] | None:
     """A link has a queue's `name`, or else patterns. It can't preselect a risky option."""
     values = {field: request.GET.get(field, "") for field in ("broker", "vhost", "include", "exclude", "mode")}
@@ -151,8 +166,8 @@ def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem:
         "selection": build_selection_values(rule.selection),
         "still_collected": acting.list_excluded_but_collected(rule),
         "preview": preview,
-        "scan": _describe_mode(queues, FollowMode.SCAN),
-        "collect": _describe_mode(queues, FollowMode.COLLECT),
+        "scan": _describe_mode(request, queues, FollowMode.SCAN),
+        "collect": _describe_mode(request, queues, FollowMode.COLLECT),
         "form": AutoScanRuleForm(initial={"raise_delivery_counts": rule.raise_delivery_counts}),
         "asks_about_counts": rule.raise_delivery_counts or not queues or any(one.raises_counts for one in queues),
         "storage": load_settings(),
@@ -162,16 +177,18 @@ def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem:
     return render(request, "messages/auto_scans/follow.html", context, status=status)
 
 
-def _describe_mode(queues: list[QueuePreview], mode: FollowMode) -> dict[str, Any]:
+def _describe_mode(request: HttpRequest, queues: list[QueuePreview], mode: FollowMode) -> dict[str, Any]:
     rows = [(queue, queue.get_verdict(mode)) for queue in queues]
     working = [queue for queue, verdict in rows if verdict.obstacle is None]
     shared = [queue.key for queue in working if queue.other_reader]
+    was_submitted = f"{mode}_queues" in request.POST
     return {
         "mode": mode.value,
         "rows": sorted(rows, key=lambda row: (row[1].obstacle is None, not row[0].other_reader)),
         "working": len(working),
         "ready": sum(queue.ready or 0 for queue in working),
         "policies": sum(verdict.sets_policy for _, verdict in rows),
+        "allows_policy": f"{mode}_policy" in request.POST or not was_submitted,
         "shared_keys": json.dumps(shared) if shared else "",
         "unknown_readers": working[0].unknown_readers if working else "",
         "amqp10_warning": max((queue.amqp10_warning for queue in working), default=""),

@@ -60,8 +60,9 @@ def limit_policy_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
         return HttpResponse()
     can_save = can_run_operation(rights, SET_POLICY, broker_id, vhost)
     context = _build_context(request, broker, queue)
-    # The queue's following status has the same offer.
-    is_offered = rights.is_global_admin and get_auto_scan_status(broker, vhost, queue.name).needs_policy
+    # The dialog that follows the queue has the same offer.
+    status = get_auto_scan_status(broker, vhost, queue.name)
+    is_offered = rights.is_global_admin and (status.needs_policy or status.state == "disabled")
     context["shows_offer"] = can_save and not is_offered and not is_archive_requested(request.GET)
     return render(request, "messages/limit_policy_notice.html", context)
 

@@ -1,11 +1,15 @@
 """The dialog and the API that choose how a queue is followed, on a real broker."""
 
 from dataclasses import replace
+from urllib.parse import urlencode
 
 import pytest
 
+from brokers.core.clock import DAY_MS
 from brokers.jobs.models import Job
+from brokers.messages.follow.status import get_auto_scan_status
 from brokers.messages.followed.collected import is_collected, load_collected_counts
+from brokers.messages.reading.queue_lock import build_queue_lock_key
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.queries.auto_scans import build_follow_url
 from tests.messages.pages.test_queue_page import client_of
@@ -49,7 +53,7 @@ def test_one_click_collects_and_stopping_puts_the_messages_back(site, admin):
         assert text in dialog.text
     assert "If you lose its disk, you lose what was moved since the last backup." in dialog.text
     assert not list_policies(site)
-    assert f"Following {QUEUE}. Messages move" in dialog.press("Start moving messages", collect_policy="on").text
+    assert f"Following {QUEUE}. Messages move" in dialog.press("Start moving messages").text
     assert Job.objects.get().kind == "collect"
     collect_now(site.broker)
     assert site.count(QUEUE) == (0, 0)
@@ -74,10 +78,42 @@ def test_scans_are_called_enabled_only_if_they_run(broker, site, admin):
     assert "can’t follow capped.dlq" in page.text
     assert "Enabled" not in page.text
     options = {"raise_delivery_counts": "on"} if broker.release < (4, 3) else {}
-    assert "stay in RabbitMQ" in open_dialog(site, admin).press("Follow", scan_policy="on", **options).text
+    assert "stay in RabbitMQ" in open_dialog(site, admin).press("Follow", **options).text
     site.poll()
     site.run_due_scans()
     assert (site.count_scanned(QUEUE), site.count_scanned("capped.dlq")) == (3, None)
+
+
+def test_a_default_quorum_queue_is_followed_at_the_first_try(site, admin):
+    site.poll()
+    place = urlencode({"vhost": site.vhost, "name": QUEUE})
+    url = f"/brokers/{site.broker.pk}/dead-letters"
+    assert Page.open(client_of(admin), f"{url}/limit-policy/notice?{place}").text == ""
+    dialog = Page.open(client_of(admin), f"{url}/queue?{place}").follow("Follow this queue…")
+    page = dialog.press("Follow")
+    if site.server.release < (4, 3):
+        assert "To follow it, select “Allow raising delivery counts”" in dialog.text
+        assert "To continue, select “Allow raising delivery counts”" in page.text
+        page = page.press("Follow", raise_delivery_counts="on")
+    assert f"Following {QUEUE}. Messages stay in RabbitMQ." in page.text
+    site.run_due_scans()
+    assert site.count_scanned(QUEUE) == 3
+
+
+def test_declining_the_policy_names_the_option_and_a_replay_doesnt_hide_the_reason(site, admin):
+    if site.server.release < (4, 3):
+        pytest.skip("Peeks need another confirmation first.")
+    site.poll()
+    page = open_dialog(site, admin).press("Follow", scan_policy=None)
+    assert "To continue, select “Remove the delivery limit”" in page.text
+    assert "yet. To continue" in page.press("Follow").text
+    assert not list_policies(site)
+
+    source = build_queue_lock_key(site.broker.pk, site.vhost, QUEUE)
+    Job.objects.create(kind="replay", broker=site.broker, source=source, state="paused", created_ms=1)
+    site.run_due_scans(DAY_MS)
+    assert site.broker.auto_scan_queues.get(queue=QUEUE).attempted_ms
+    assert get_auto_scan_status(site.broker, site.vhost, QUEUE).needs_policy
 
 
 @pytest.mark.slow
@@ -88,13 +124,13 @@ def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
     site.declare("later.dlq", 2)
     site.declare("expiring.dlq", 1, **{"x-expires": 600_000})
     site.poll()
-    dialog.press("Start moving messages", collect_policy="on", mode="collect")
+    dialog.press("Start moving messages", mode="collect")
     collect_now(site.broker)
     site.run_due_scans()
     assert (site.count(QUEUE)[0], site.count("later.dlq")[0]) == (0, 2)
     page = Page.open(client_of(admin), "/settings/messages")
     assert "1 queue waiting for confirmation" in page.text
-    open_dialog(site, admin, "later.dlq").press("Start moving messages", collect_policy="on")
+    open_dialog(site, admin, "later.dlq").press("Start moving messages")
     collect_now(site.broker)
     assert site.count("later.dlq")[0] == 0
 
@@ -107,7 +143,7 @@ def test_an_excluded_queue_is_never_collected(site, admin):
     api, settings = make_api_client(admin), "/settings/messages"
     form = Page.open(client_of(admin), f"/settings/automatic-scans/add?broker={site.broker.pk}")
     dialog = form.press("Continue", vhost=site.vhost, include="a[,]b.dlq, a*, orders*", exclude="audit.*")
-    dialog.press("Start moving messages", collect_policy="on", mode="collect")
+    dialog.press("Start moving messages", mode="collect")
     [rule] = api.get(RULES)["items"]
     assert (rule["queue"], rule["include"], rule["exclude"]) == ("", ["a*", "a,b.dlq", "orders*"], ["audit.*"])
     same = {"broker_id": site.broker.pk, "vhost": site.vhost, "include": rule["include"][::-1], "exclude": "audit.*"}
@@ -168,7 +204,7 @@ def test_without_the_policymaker_tag_the_dialog_links_to_the_command(broker, sit
             assert "rabbitmqctl set_operator_policy" in dialog.follow("Remove the limit yourself…").text
             assert "Start moving messages" not in dialog.text
         else:
-            dialog.press("Start moving messages", collect_policy="on")
+            dialog.press("Start moving messages")
             collect_now(site.broker)
             assert load_collected_counts(site.broker) == {(site.vhost, QUEUE): 3}
     finally:

@@ -148,11 +148,10 @@ def test_a_shovel_whose_target_is_down_keeps_its_messages(broker, site, refusing
     admin = make_user("maya", Role.ADMINISTRATOR)
     dialog = open_dialog(site, admin, QUEUE)
     assert "The shovel to-central is configured to read the queue." in dialog.text
-    assert "To continue anyway" in dialog.press("Start moving messages", collect_policy="on").text
+    assert "To continue anyway" in dialog.press("Start moving messages").text
     assert offer(site, 1) == 51
     dialog.press(
         "Start moving messages",
-        collect_policy="on",
         accepted_queues=dialog.fields("Start moving messages")["collect_queues"],
     )
     assert offer(site, 1) == 0

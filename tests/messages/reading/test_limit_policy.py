@@ -36,7 +36,7 @@ def test_button_makes_every_read_free(incident):
     assert incident.count_scanned("dead") is None
     # The queue's following status now has the offer.
     assert open_notice(incident).text == ""
-    assert "Remove limit…" in Page.open(incident.client, incident.build_url("dead-letters/queue")).text
+    assert "Follow this queue…" in Page.open(incident.client, incident.build_url("dead-letters/queue")).text
     dialog.press("Save policy")
     assert decide_read(incident.broker, incident.vhost, "dead", COUNT).is_free
     assert AuditEntry.objects.filter(action="operator_policy.set", outcome="done").count() == 1
@@ -168,7 +168,7 @@ def test_policy_requires_the_role_the_tag_and_no_consumers(incident):
         channel.basic_consume("work", lambda *_: None)
         assert "has consumers" in incident.post(url.replace("/dead/", "/work/")).json()["detail"]
     commands_url = f"/brokers/{incident.broker.pk}/dead-letters/limit-policy/commands"
-    assert "Remove limit…" in incident.client.get(commands_url).text
+    assert "Follow queues…" in incident.client.get(commands_url).text
 
     server = incident.server
     user = f"reader-{incident.vhost}"

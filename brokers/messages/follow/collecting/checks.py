@@ -29,15 +29,15 @@ DISK_FULL: Final = Obstacle("Warren’s disk is full.", "Free up disk space.")
 UNREADABLE_KEY: Final = Obstacle(
     "Warren can’t decrypt the messages that it has stored.", "Add the missing key to the key list, and restart Warren."
 )
-CONSUMERS: Final = Obstacle("The queue has consumers.", "Following resumes when it has none.", ReasonCode.CONSUMERS)
+CONSUMERS: Final = Obstacle("The queue has consumers.", "Warren can follow it when it has none.", ReasonCode.CONSUMERS)
 POLLED: Final = Obstacle(
     "A client seems to be polling the queue with basic.get.",
-    "Following resumes if that client misses its next poll.",
+    "Warren can follow it if that client misses its next poll.",
     ReasonCode.TEMPORARY,
 )
 UNKNOWN_COLLECTOR: Final = Obstacle(
     "Another Warren process is moving this vhost’s dead letters to its archive.",
-    "Following resumes when it closes.",
+    "Warren can follow the queue when that process stops.",
     ReasonCode.TEMPORARY,
 )
 RETRY_QUEUE: Final = Obstacle(
@@ -52,7 +52,7 @@ UNKNOWN_ROUTE: Final = Obstacle(
     "Remove the queue’s own dead-letter exchange.",
 )
 REPLAYING: Final = Obstacle(
-    "A job is using the queue.", "Following resumes when the job ends or is canceled.", ReasonCode.REPLAYING
+    "A job is using the queue.", "Warren checks it again when the job ends or is canceled.", ReasonCode.REPLAYING
 )
 MISSING: Final = Obstacle("The queue doesn’t exist.", "Declare the queue.", ReasonCode.MISSING)
 NOT_RUNNING: Final = Obstacle("The queue is not running.", _RETRIES, ReasonCode.TEMPORARY)
