@@ -38,7 +38,7 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
     result = get_replay_result(replay.job, replay.spec)
     context = {
         "returned": returned,
-        "has_unidentified": result.has_failures and returned < count,
+        "unidentified": max(min(result.most_failed, count) - returned, 0),
         "broker": broker,
         "spec": replay.spec,
         "count": count,

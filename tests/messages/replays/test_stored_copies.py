@@ -122,10 +122,23 @@ def test_put_back_skips_only_the_originals_that_came_back(watched_broker, vhost,
     assert run_job().state == "done"
     assert sorted(message.body for _, message in iter_undo_copies(job.pk)) == [b"a", b"twin"]
     assert "Skip the 2 of 4 that already came back" in dialog.text
+    assert "may have come back" not in dialog.text
     assert "every message has already come back" in dialog.press("Put back").text
     assert "would only add duplicates" in open_job(admin, job).follow("Put back…").text
     replay(watched_broker, vhost, from_archive=from_archive)
     assert sorted(shop.bodies("work")) == bodies
+
+
+def test_put_back_asks_for_a_peek_only_for_unidentified_failures(watched_broker, vhost, shop, admin):
+    shop.dead_letter([b"a", b"b", b"c", b"d"])
+    job = replay(watched_broker, vhost, keeps_undo=True)
+    reject_first(shop, 1)
+    scan_queue(watched_broker, vhost)
+    job.refresh_from_db()
+    Job.objects.filter(pk=job.pk).update(counts=job.counts | {"came_back": 3})
+    dialog = open_job(admin, job).follow("Put back…")
+    assert "Skip the 1 of 4" in dialog.text
+    assert "Up to 2 more may have come back" in dialog.text
 
 
 @pytest.mark.parametrize(("query", "count"), [("", 1), ("?skip_returned=false", 2)])

@@ -43,12 +43,13 @@ _TONES = {
 
 @dataclass(frozen=True, slots=True)
 class ReplayResult:
-    """`detail` gives the evidence or the next step."""
+    """`detail` gives the evidence or the next step. `most_failed` includes the suspected failures."""
 
     outcome: Outcome
     headline: str
     detail: str = ""
     warnings: tuple[str, ...] = ()
+    most_failed: int = 0
 
     @property
     def summary(self) -> str:
@@ -123,7 +124,7 @@ def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:
         if job.is_live:
             detail = "Resuming sends only the remaining messages. Replay the failed ones afterward."
         headline = f"{'' if is_final else 'At least '}{format_count(failed)} {of_sent}"
-        return ReplayResult(Outcome.FAILED_AGAIN, headline, detail)
+        return ReplayResult(Outcome.FAILED_AGAIN, headline, detail, most_failed=max(failed, most))
     if not most:
         return None
     if any(queue.suspected for queue in watch.failure_queues.values()):
@@ -131,7 +132,7 @@ def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:
     else:
         why = "Warren doesn’t read that queue automatically. Peek at it or follow it to identify them."
     detail = f"New messages arrived in the dead-letter queue. {why}"
-    return ReplayResult(Outcome.POSSIBLY_FAILED, f"Up to {format_count(most)} {of_sent}", detail)
+    return ReplayResult(Outcome.POSSIBLY_FAILED, f"Up to {format_count(most)} {of_sent}", detail, most_failed=most)
 
 
 def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -> ReplayResult | None:
