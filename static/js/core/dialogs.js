@@ -4,6 +4,7 @@
 
 import { carryRange } from "./carried_range.js";
 import { getDialog, showError, showPage } from "./dialog_view.js";
+import { merge } from "./merge.js";
 import { revisit, visit } from "./navigation/visit.js";
 import { getPageSignal, onPage } from "./page.js";
 import { isOtherVersion } from "./page_assets.js";
@@ -12,6 +13,8 @@ import { UNCERTAIN, canShow, describeFailure, getLabel, isSignIn, watchSubmissio
 let busy = null;
 // Signing in again replaces the CSRF token.
 let tokenMayBeStale = false;
+// False for an action that removes the messages, whose link has `data-discards-peek`.
+let keepsPeek = true;
 
 const isCancel = (button) => button.matches("[data-cancel]");
 const parse = (html) => new DOMParser().parseFromString(html, "text/html");
@@ -35,8 +38,23 @@ function isPage(url, other) {
 async function finish(url) {
   const cancel = [...(getDialog()?.querySelectorAll("a.btn[href]") ?? [])].find(isCancel);
   const stays = isPage(url, location.href) || (cancel && url.href === cancel.href);
+  if (stays && keepsPeek && (await updateAroundPeek())) return reset();
   const wasCanceled = await (stays ? revisit() : visit(carryRange(url.href)));
   if (wasCanceled) reset();
+}
+
+/** Update the page, except for its peeked messages. Returns false if it has none, or couldn't be fetched. */
+async function updateAroundPeek() {
+  const url = document.getElementById("peeked")?.dataset.pageUrl;
+  if (!url) return false;
+  const signal = getPageSignal();
+  const response = await fetch(url, { headers: { Accept: "text/html" }, cache: "no-store" }).catch(console.warn);
+  const fresh = response?.ok && parse(await response.text()).querySelector("#main:has(#peeked)");
+  if (signal.aborted) return true;
+  if (!fresh) return false;
+  document.getElementById("results")?.remove();
+  merge(document.getElementById("main"), fresh);
+  return true;
 }
 
 function reset() {
@@ -87,6 +105,7 @@ function setBusy(elements) {
 /** Load `url` into the dialog; with a `body`, by POST. One request runs at a time, so a double click submits once. */
 async function load(trigger, url, body) {
   if (busy) return;
+  if (!getDialog()) keepsPeek = !trigger.matches("[data-discards-peek]");
   setBusy([trigger, getDialog()].filter(Boolean));
   const title = getLabel(trigger) || "Error";
   const signal = getPageSignal();

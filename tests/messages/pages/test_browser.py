@@ -118,3 +118,39 @@ def test_editor_keeps_the_bytes_that_were_not_edited(
     [(_, properties, published)] = shop.take("work")
     assert (published, vars(properties)) == (body.replace(b"LAB", b"ICU").replace(b"20", b"21"), vars(sent))
     shop.close()
+
+
+def test_publishing_keeps_the_peeked_messages_and_purging_discards_them(
+    page: Page, shop_dashboard: DashboardServer, any_broker: TestBroker, vhost: str
+) -> None:
+    shop, dialog, peeked = Shop(any_broker, vhost), page.get_by_role("dialog"), page.locator("#peeked")
+    shop.dead_letter([b"first"])
+    place = urlencode({"vhost": vhost, "name": "dead"})
+    sign_in_page(page, shop_dashboard)
+    wait_for_dead_letter_queue(page, f"{shop_dashboard.url}/brokers/1/dead-letters/queue?{place}")
+    page.goto(f"{shop_dashboard.url}/brokers/1/queue/messages?{place}")
+    page.get_by_label("Containing").fill("first")
+    page.get_by_role("button", name="Peek at 1").click()
+    expect(peeked).to_contain_text("first")
+
+    for count in (2, 3):
+        page.get_by_role("link", name="Publish…").click()
+        dialog.get_by_text("Headers and properties").click()
+        dialog.get_by_label("Headers", exact=True).fill('{"tv": {"type": "order", "value": "x"}}')
+        dialog.get_by_role("button", name="Publish", exact=True).click()
+        expect(page.get_by_role("button", name=f"Peek at {count}")).to_be_visible()
+        expect(dialog).to_have_count(0)
+        expect(page.get_by_text("Published and routed.")).to_have_count(1)
+        expect(peeked).to_contain_text("first")
+    expect(page.get_by_label("Containing")).to_have_value("first")
+
+    page.get_by_label("Containing").fill("")
+    page.get_by_role("button", name="Peek at 3").click()
+    expect(peeked).to_contain_text('{"type":"order","value":"x"}')
+
+    page.get_by_role("button", name="Actions").click()
+    page.get_by_role("link", name="Purge…").click()
+    dialog.locator("[data-must-equal]").fill("dead")
+    dialog.get_by_role("button", name="Purge").click()
+    expect(peeked).to_be_hidden()
+    shop.close()
