@@ -188,7 +188,7 @@ def _describe_mode(request: HttpRequest, queues: list[QueuePreview], mode: Follo
         "working": len(working),
         "ready": sum(queue.ready or 0 for queue in working),
         "policies": sum(verdict.sets_policy for _, verdict in rows),
-        "allows_policy": f"{mode}_policy" in request.POST or not was_submitted,
+        "allows_policy": bool(request.POST.get(f"{mode}_policy")) or not was_submitted,
         "shared_keys": json.dumps(shared) if shared else "",
         "unknown_readers": working[0].unknown_readers if working else "",
         "amqp10_warning": max((queue.amqp10_warning for queue in working), default=""),

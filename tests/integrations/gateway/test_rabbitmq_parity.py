@@ -77,6 +77,15 @@ def test_large_message_is_published_without_logging_its_body(broker, root, vhost
     assert root.call("POST", f"exchanges/{vhost}//publish", json.dumps(message)).status_code == 413
 
 
+def test_published_headers_are_never_read_as_typed_values(broker, root, vhost):
+    broker.api("PUT", f"queues/{vhost}/mails", {"durable": True})
+    headers = {"order": {"type": "order", "value": "x"}, "size": {"type": "long", "value": "XL"}}
+    message = {"routing_key": "mails", "properties": {"headers": headers}, "payload": "", "payload_encoding": "string"}
+    assert root.call("POST", f"exchanges/{vhost}//publish", json.dumps(message)).json() == {"routed": True}
+    [peeked] = broker.api("POST", f"queues/{vhost}/mails/get", PEEK)
+    assert peeked["properties"]["headers"] == headers
+
+
 def test_unusual_count_is_not_read_as_one(broker, root, vhost):
     with broker.connect(vhost) as connection:
         channel = connection.channel()

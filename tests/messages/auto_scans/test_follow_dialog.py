@@ -9,7 +9,7 @@ from brokers.core.clock import DAY_MS
 from brokers.jobs.models import Job
 from brokers.messages.follow.status import get_auto_scan_status
 from brokers.messages.followed.collected import is_collected, load_collected_counts
-from brokers.messages.reading.queue_lock import build_queue_lock_key
+from brokers.messages.ledger.replay_job import build_queue_lock_key
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.queries.auto_scans import build_follow_url
 from tests.messages.pages.test_queue_page import client_of
@@ -104,7 +104,7 @@ def test_declining_the_policy_names_the_option_and_a_replay_doesnt_hide_the_reas
     if site.server.release < (4, 3):
         pytest.skip("Peeks need another confirmation first.")
     site.poll()
-    page = open_dialog(site, admin).press("Follow", scan_policy=None)
+    page = open_dialog(site, admin).press("Follow", scan_policy="")
     assert "To continue, select “Remove the delivery limit”" in page.text
     assert "yet. To continue" in page.press("Follow").text
     assert not list_policies(site)

@@ -129,6 +129,22 @@ def test_put_back_skips_only_the_originals_that_came_back(watched_broker, vhost,
     assert sorted(shop.bodies("work")) == bodies
 
 
+@pytest.mark.parametrize("error", ["", "no stock"])
+def test_dialog_and_job_tell_groups_with_one_title_apart(watched_broker, vhost, shop, admin, error):
+    types, headers = ["Charge", "Refund"], {"x-exception-message": error} if error else {}
+    shop.dead_letter([b"a", b"b"], lambda number: pika.BasicProperties(type=types[number], headers=headers))
+    scan = scan_queue(watched_broker, vhost)
+    rows = build_group_rows(scan)
+    assert len(rows) == 2
+    origin = "no stock · Failed in work" if error else "Rejected in work"
+    for row in rows:
+        dialog = Page.open(admin, f"{url(scan, 'replay')}&group={row.key}")
+        assert f"{error or origin} · {row.summary.message_type}" in dialog.text
+    for row in rows:
+        job = replay(watched_broker, vhost, select=MessageSelection(groups=(row.key,)))
+        assert f"{origin} · {row.summary.message_type}" in open_job(admin, job).text
+
+
 def test_put_back_asks_for_a_peek_only_for_unidentified_failures(watched_broker, vhost, shop, admin):
     shop.dead_letter([b"a", b"b", b"c", b"d"])
     job = replay(watched_broker, vhost, keeps_undo=True)
