@@ -10,7 +10,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.errors import ReplayError
 from brokers.messages.ledger import attachment, ledger
 from brokers.messages.ledger.ledger import MessageOutcome
-from brokers.messages.ledger.replay_job import start_replay
+from brokers.messages.ledger.replay_job import load_target_broker, start_replay
 from brokers.messages.ledger.spec import (
     HOLD_NONE,
     MessageSelection,
@@ -22,29 +22,35 @@ from brokers.messages.ledger.spec import (
 from brokers.registry.models import Broker
 
 
+def list_doubts(job: Job, lines: Iterable[tuple[int, int]] | None) -> list[ledger.LoggedMessage]:
+    """Return a job's messages in doubt. `lines` selects them by (batch, index in batch), and None selects all."""
+    places = None if lines is None else set(lines)
+    doubts = ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
+    return [line for line in doubts if places is None or (line.batch, line.place) in places]
+
+
+def require_ended_job(job: Job) -> Broker:
+    """Return the broker of a job whose messages in doubt can be resolved. Raises ReplayError."""
+    if job.broker is None or job.is_live:
+        raise ReplayError(
+            "Messages in doubt can be resolved only after the replay has ended, and only while its broker is still "
+            "in Warren."
+        )
+    return job.broker
+
+
 def start_job_for_unconfirmed_messages(
     job: Job, lines: Iterable[tuple[int, int]] | None, by_whom: str, *, again: bool
 ) -> Job:
-    """Start a job that resends or deletes a finished replay's unconfirmed messages.
+    """Start a job that resends messages in doubt with their deduplication keys, or else deletes their originals.
 
-    `lines` selects messages from the replay's log by (batch number, index in batch), and None selects all. If `again`
-    is true, the messages are resent with their original deduplication keys. Otherwise they are deleted from the source
-    queue.
-
-    Raises ReplayError if the replay is still running, no messages match, or there is no target to resend to. Raises
-    BusyError if another job is using the queue.
+    Raises ReplayError, or BusyError if another job is using the queue.
     """
-    if job.is_live or job.broker is None:
-        raise ReplayError("Messages in doubt can be resolved after the replay has ended.")
+    broker = require_ended_job(job)
     spec = parse_replay_spec(job.params)
     if again and spec.deletes:
         raise ReplayError("This job has no target, so its messages can’t be sent again.")
-    places = None if lines is None else set(lines)
-    doubts = [
-        line
-        for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
-        if places is None or (line.batch, line.place) in places
-    ]
+    doubts = list_doubts(job, lines)
     if not doubts:
         raise ReplayError("None of these messages is still in doubt.")
     select = MessageSelection(digests=tuple(line.entry.digest.hex() for line in doubts))
@@ -61,7 +67,7 @@ def start_job_for_unconfirmed_messages(
             undo_of=spec.undo_of,
             keeps_undo=spec.keeps_undo,
         )
-        return start_replay(job.broker, resolve, by_whom)
+        return start_replay(broker, resolve, by_whom)
     keys: defaultdict[str, list[str]] = defaultdict(list)
     for line in doubts:
         keys[line.entry.digest.hex()].append(line.entry.key.decode(errors="replace"))
@@ -77,8 +83,8 @@ def start_job_for_unconfirmed_messages(
         is_synchronous=False,
         hold_after=HOLD_NONE,
     )
-    target = Broker.objects.filter(pk=spec.target_broker_id or 0).first()
-    return start_replay(job.broker, resend, by_whom, target, attachment.Attachment(edit=edit) if edit else None)
+    target = load_target_broker(job, spec)
+    return start_replay(broker, resend, by_whom, target, attachment.Attachment(edit=edit) if edit else None)
 
 
 def copy_outcomes_to_original_replay(settling_job: Job) -> None:
@@ -94,10 +100,8 @@ def copy_outcomes_to_original_replay(settling_job: Job) -> None:
     became: defaultdict[bytes, list[MessageOutcome]] = defaultdict(list)
     for line in ledger.iter_logged_messages(settling_job.pk):
         became[line.entry.digest].append(line.outcome)
-    places, decided = set(spec.settles.lines), {}
-    for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT}):
-        if (line.batch, line.place) not in places:
-            continue
+    decided = {}
+    for line in list_doubts(job, spec.settles.lines):
         outcome = became[line.entry.digest].pop() if became[line.entry.digest] else None
         if outcome is MessageOutcome.DOUBT and spec.target is None:
             # The deletion is in doubt, but the message was certainly not resent.

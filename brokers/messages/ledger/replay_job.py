@@ -96,6 +96,13 @@ def start_replay(
     return job
 
 
+def load_target_broker(job: Job, spec: Spec) -> Broker | None:
+    """Return None if the broker was removed from Warren."""
+    if spec.target_broker_id is None:
+        return job.broker
+    return Broker.objects.filter(pk=spec.target_broker_id).first()
+
+
 def describe_target(spec: Spec, target_broker: Broker | None) -> str:
     """Say where a job's messages go. The broker is named only if it isn't the job's own."""
     if spec.target_broker_id is None or target_broker is None:

@@ -1,5 +1,6 @@
 """Starts the jobs that put back archived messages or undo copies. Both require the replay permission."""
 
+import math
 from contextlib import AbstractContextManager
 from typing import Final
 
@@ -36,13 +37,23 @@ SKIPS_RETURNED: Final = True
 
 
 def start_put_back(
-    actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage] | None = None
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    messages: QuerySet[ArchivedMessage] | None = None,
+    shown_count: float = math.inf,
 ) -> Job:
     """Start returning archived messages, by default all, to their queue. Raises ActionRefusedError and BusyError."""
     with _audit_put_back(actor, broker, vhost, queue) as done:
         ids = _select_messages(broker, vhost, queue, messages)
         if not ids:
             raise ActionRefusedError("These messages are no longer in the archive.")
+        # Messages that were being replayed may have returned to the archive since the user saw it.
+        if len(ids) > shown_count:
+            raise ActionRefusedError(
+                "The archive has changed since you opened this page. Review the messages, then try again."
+            )
         spec = PutBackSpec(vhost, queue, first=len(ids), has_archive_ids=True, max_backlog=DEFAULT_BACKLOG)
         with transaction.atomic():
             job = start_replay(broker, spec, actor.who, attachment=Attachment(archive_ids=ids))

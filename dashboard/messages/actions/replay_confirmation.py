@@ -9,17 +9,16 @@ import msgspec
 
 from brokers.jobs.models import Job
 from brokers.messages.jobs.preview.target_warnings import ASKED_AT_MOST, describe_overflows, find_dropping_limits
-from brokers.messages.ledger import ledger
-from brokers.messages.ledger.ledger import MessageOutcome
+from brokers.messages.ledger.doubt_decisions import list_doubts, require_ended_job
 from brokers.messages.ledger.spec import Spec, change_options, parse_replay_spec
 from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.messages.sending.undo.availability import UndoOffer, check_undo, forecast_undo_space
 from brokers.rabbitmq.errors import ForbiddenError
-from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.messages.actions.erase import convert_errors
 from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.messages.queries.replays.undo import describe_duplicate_risk
@@ -92,19 +91,16 @@ def can_overflow_target_queue(request: JobRequest, ready: int | None) -> bool:
     return bool(describe_overflows(request.target_broker, spec.target_vhost, topology, counts, 0))
 
 
-def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Sequence[tuple[int, int]] | None) -> Preview:
-    """Return a preview of marking replayed messages as delivered, although the broker never confirmed them.
-
-    Marking them deletes the originals from the source queue. `lines` lists the messages to mark by their positions in
-    the replay's log, or is None to mark all unconfirmed messages.
-    """
-    spec, selected = parse_replay_spec(job.params), None if lines is None else set(lines)
-    in_doubt = ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
-    count = sum(selected is None or (line.batch, line.place) in selected for line in in_doubt)
+def preview_marking_messages_as_delivered(job: Job, lines: Sequence[tuple[int, int]] | None) -> Preview:
+    """Preview the deletion of the originals of messages in doubt. Raises ActionRefusedError."""
+    with convert_errors():
+        broker = require_ended_job(job)
+    spec = parse_replay_spec(job.params)
+    count = len(list_doubts(job, lines))
     return Preview(
         DestructiveAction.DELETE_DEAD_LETTERS,
         (broker,),
-        {"replay": job.pk, "lines": None if selected is None else sorted(selected)},
+        {"replay": job.pk, "lines": None if lines is None else sorted(set(lines))},
         "Mark as delivered and delete" if spec.target else "Delete messages in doubt",
         (Loss(broker.name, spec.vhost, spec.queue, count, detail=f"In doubt after replay {job.pk}."),),
         typed=spec.queue,

@@ -9,17 +9,15 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
-from brokers.messages.errors import ReplayError
 from brokers.messages.ledger.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.ledger.spec import change_options, parse_replay_spec, serialize_replay_spec
-from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act, record_refusal
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import Preview
+from dashboard.messages.actions.erase import convert_errors
 from dashboard.messages.actions.replay_confirmation import preview_marking_messages_as_delivered
-from dashboard.messages.actions.replay_request import INVALID_RATE_DETAIL, MOST_A_SECOND
 from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
 
 Verb = Literal["pause", "resume", "cancel"]
@@ -48,25 +46,10 @@ def pause_resume_or_cancel_replay(actor: Actor, job: Job, verb: Verb) -> Job:
 
 
 def preview_deleting_unconfirmed_messages(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None) -> Preview:
-    """Count the messages that would be deleted if the user marked a replay's unconfirmed messages as delivered.
-
-    A message is unconfirmed if the replay published it but got no publisher confirm. Raises RefusedError and
-    ActionRefusedError.
-    """
-    broker = _require_ended_replay(job)
+    """Preview marking a replay's messages in doubt as delivered. Raises RefusedError and ActionRefusedError."""
     if refusal := describe_missing_job_permission(actor.rights, job):
         raise RefusedError(refusal)
-    return preview_marking_messages_as_delivered(job, broker, lines)
-
-
-def _require_ended_replay(job: Job) -> Broker:
-    """Return the broker of a replay that has ended. Raises ActionRefusedError."""
-    if job.broker is None or job.is_live:
-        raise ActionRefusedError(
-            "Messages in doubt can be resolved only after the replay has ended, and only while its broker is still "
-            "in Warren."
-        )
-    return job.broker
+    return preview_marking_messages_as_delivered(job, lines)
 
 
 def resolve_unconfirmed_messages(
@@ -85,29 +68,24 @@ def resolve_unconfirmed_messages(
     intent = {"letters": "all in doubt" if lines is None else len(lines)}
     with _audit_job_action(actor, action, job, intent) as done:
         if not again:
-            preview = preview_marking_messages_as_delivered(job, _require_ended_replay(job), lines)
+            preview = preview_marking_messages_as_delivered(job, lines)
             done.add_details(**require_confirmation(actor, preview, consent).to_audit_log_details())
-        try:
-            with transaction.atomic():
-                settling_job = start_job_for_unconfirmed_messages(job, lines, actor.who, again=again)
-                done.hand_over_to_background_job(settling_job)
-        except ReplayError as error:
-            raise ActionRefusedError(error.detail) from error
+        with convert_errors(), transaction.atomic():
+            settling_job = start_job_for_unconfirmed_messages(job, lines, actor.who, again=again)
+            done.hand_over_to_background_job(settling_job)
     return settling_job
 
 
 def set_replay_rate(actor: Actor, job: Job, rate: float | None) -> None:
-    """Set the rate limit, in messages per second, of a replay that is paused or hasn't started.
-
-    A `rate` of None removes the limit. Raises RefusedError and ActionRefusedError.
-    """
-    if rate is not None and not 0 < rate <= MOST_A_SECOND:
-        raise ActionRefusedError(INVALID_RATE_DETAIL)
-    _change_stopped_replay(actor, "letters.set_replay_rate", job, "rate", {"rate": rate})
+    """Set or remove the limit of a job that isn't running. Raises RefusedError and ActionRefusedError."""
+    if rate != parse_replay_spec(job.params).rate:
+        _change_stopped_replay(actor, "letters.set_replay_rate", job, "rate", {"rate": rate})
 
 
 def disable_replay_protection(actor: Actor, job: Job) -> None:
-    """Let a paused replay send regardless of failures and backlog. Raises RefusedError and ActionRefusedError."""
+    """Pause a replay, and let it ignore failures and backlog. Raises RefusedError and ActionRefusedError."""
+    if job.state == JobState.RUNNING:
+        pause_resume_or_cancel_replay(actor, job, "pause")
     params: dict[str, object] = {"pause_on_failures": False, "max_backlog": None}
     if parse_replay_spec(job.params).max_backlog is not None:
         params["keeps_length_limits"] = True

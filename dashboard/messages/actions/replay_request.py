@@ -41,8 +41,7 @@ from dashboard.messages.queries.replays.header_paths import is_editable_header
 
 HeaderChoice = Literal["reset", "remove", "keep"]
 MAX_HEADER_EDITS = 200
-MOST_A_SECOND = 1_000_000
-INVALID_RATE_DETAIL = "The rate must be more than 0 and at most 1,000,000 messages per second."
+MAX_RATE = 1_000_000
 LONGEST_NAME = 255
 LONGEST_TEXT = 10_000  # of the text filter
 TOO_LONG = f"Names and routing keys are limited to {LONGEST_NAME} bytes."

@@ -12,7 +12,7 @@ from dashboard.common.confirmations.api import Confirmable
 from dashboard.core.api.quantities import Count, accept_text
 from dashboard.core.api.schemas import SentId, StrictSchema, Text
 from dashboard.core.api.timestamps import FORMATS, SentTime
-from dashboard.messages.actions.replay_request import DEFAULTS, LONGEST_TEXT, HeaderChoice
+from dashboard.messages.actions.replay_request import DEFAULTS, LONGEST_TEXT, MAX_RATE, HeaderChoice
 
 _EXAMPLE = "One message's masked value. Empty without the permission to peek."
 Positive = Annotated[int, Field(strict=True, ge=1, le=2**53), accept_text()]
@@ -121,7 +121,7 @@ class NewReplay(Confirmable, Paced):
     to_broker_id: SentBrokerId | None = Field(None, description="The target broker. Defaults to the source broker.")
     first: Positive | None = Field(None, description="Replay only this many messages from the head of the queue.")
     rate: Annotated[float | None, accept_text("/s", whole=False)] = Field(
-        None, gt=0, le=1_000_000, description="The maximum number of messages per second."
+        None, gt=0, le=MAX_RATE, description="The maximum number of messages per second."
     )
     canary: Count = Field(
         0, strict=True, ge=0, le=2**31, description="Send a test batch of this many messages, then wait for `resume`."

@@ -26,10 +26,9 @@ from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Checkbox, Choice, Name, Number, Text, WholeNumber
 from dashboard.messages.actions.replay_request import (
     DEFAULTS,
-    INVALID_RATE_DETAIL,
     LONGEST_NAME,
     LONGEST_TEXT,
-    MOST_A_SECOND,
+    MAX_RATE,
     UNDO_ONLY,
     HeaderChoice,
     InvalidReplayError,
@@ -44,6 +43,7 @@ _HEADER_EDITS: Final[dict[str, HeaderChoice]] = {
     "remove": "remove",
     **_HEADER_EDITS_TO_SAVE,
 }
+_INVALID_RATE: Final = f"The rate must be more than 0 and at most {MAX_RATE:,} messages per second."
 _TARGETS: Final = (
     ("own_queue", "Source queue"),
     ("origin", "Original exchange"),
@@ -60,6 +60,11 @@ _CHECKBOXES: Final = {
     "pause_on_failures": DEFAULTS.pause_on_failures,
     "limit_backlog": DEFAULTS.max_backlog is not None,
 }
+
+
+def _validate_rate(rate: float) -> None:
+    if not 0 < rate <= MAX_RATE:
+        raise forms.ValidationError(_INVALID_RATE)
 
 
 def _build_name_field(label: str, hint: str = "", **attrs: str) -> Name:
@@ -94,7 +99,8 @@ class ReplayForm(Form):
         "Rate limit",
         "Messages per second.",
         implied_unit="/s",
-        error_messages={"invalid": INVALID_RATE_DETAIL},
+        error_messages={"invalid": _INVALID_RATE},
+        validators=[_validate_rate],
     )
     stop_after = _build_count_field("Failure limit", "Stop after this many failed deliveries.")
     pause_on_failures = Checkbox(f"Pause if {FAILURE_PERCENT}% of the messages fail again")
@@ -180,8 +186,6 @@ class ReplayForm(Form):
         values = self.cleaned_data
         if values["header_value"] and not values["header"]:
             self.add_error("header", "Enter a header name.")
-        if values.get("rate") is not None and not 0 < values["rate"] <= MOST_A_SECOND:
-            self.add_error("rate", INVALID_RATE_DETAIL)
         if not all(re.fullmatch("[0-9a-f]{32}", digest) for digest in self.selection.digests):
             self.add_error(None, "These messages can no longer be identified. Select them again.")
 

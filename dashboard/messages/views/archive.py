@@ -142,12 +142,8 @@ def _put_messages_back(request: HttpRequest, found: ScanSelection, listed: archi
     if request.method == "GET":
         totals = {"count": rows.count(), "restored": count_restored_messages(rows)}
         return render(request, "messages/put_back.html", {"broker": broker, "found": found, **totals})
-    # Messages that were being replayed may have returned to the archive since the dialog was opened.
-    if rows.count() > (parse_whole_number(request.POST.get("shown")) or 0):
-        raise ActionRefusedError(
-            "The archive has changed since you opened this page. Review the messages, then try again."
-        )
-    job = start_put_back(get_request_actor(request), broker, listed.vhost, listed.queue, rows)
+    shown = parse_whole_number(request.POST.get("shown")) or 0
+    job = start_put_back(get_request_actor(request), broker, listed.vhost, listed.queue, rows, shown)
     return redirect("pages:replay", job.pk)
 
 

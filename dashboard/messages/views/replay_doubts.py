@@ -1,6 +1,5 @@
 """Views for replayed messages whose delivery the broker never confirmed."""
 
-import re
 from typing import Final
 
 from django.contrib import messages
@@ -13,7 +12,6 @@ from django.views.decorators.http import require_http_methods, require_POST
 
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.jobs.services import JobError
-from brokers.messages.content.reading import MASK
 from brokers.messages.ledger.ledger import MessageOutcome
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.rights import get_request_rights
@@ -23,7 +21,11 @@ from dashboard.messages.actions import replay_controls
 from dashboard.messages.actions.reveal import MAX_REASON, reveal_ledger
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
-from dashboard.messages.queries.replays.ledger import LedgerMessage, parse_ledger_entry_id, read_ledger_messages
+from dashboard.messages.queries.replays.ledger import (
+    filter_by_ids,
+    parse_ledger_entry_id,
+    read_ledger_messages,
+)
 from dashboard.messages.queries.replays.visible_replays import (
     Replay,
     get_replay_or_404,
@@ -45,14 +47,7 @@ def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpRespo
     offers_reveal = replay.may_reveal and (replay.is_ledger_revealed or any(row.is_masked for row in rows))
     total, ids = len(rows), remove_nul_characters(request.POST.get("ids", "")).strip()
     excludes = request.POST.get("match") == "exclude"
-    masked = 0
-    if ids:
-        wanted = {*re.split(r"[\s,;\"']+", ids), *map(str.strip, ids.splitlines())} - {""}
-        if not any(row.replay_key in wanted for row in rows):
-            # A message with a masked ID may or may not be in the list, so leave it out of both selections.
-            rows = [row for row in rows if MASK not in row.message_id]
-            masked = total - len(rows)
-        rows = [row for row in rows if _has_matching_id(row, wanted) != excludes]
+    rows, masked = filter_by_ids(rows, ids, excludes=excludes) if ids else (rows, 0)
     groups = {line: group for group in group_unconfirmed_messages(replay) for line in group.lines}
     page = Paginator(rows, _PAGE_SIZE).get_page(1 if ids else request.GET.get("page"))
     context = {
@@ -78,12 +73,11 @@ def resend_or_delete_unconfirmed_messages(request: HttpRequest, replay_id: int) 
     The user deletes Warren's copies if the messages turn out to have arrived.
     """
     replay = get_replay_or_404(get_request_rights(request), replay_id)
-    again, lines = request.POST.get("do") == "again", _get_selected_message_keys(request, replay)
-    actor, consent, back = (
-        get_request_actor(request),
-        parse_posted_confirmation(request),
-        reverse("pages:replay", args=[replay_id]),
-    )
+    again = request.POST.get("do") == "again"
+    lines = _get_selected_message_keys(request, replay)
+    actor = get_request_actor(request)
+    consent = parse_posted_confirmation(request)
+    back = reverse("pages:replay", args=[replay_id])
     if lines is not None and not lines:
         is_stale = "group" in request.POST
         messages.warning(
@@ -120,10 +114,6 @@ def _get_selected_message_keys(request: HttpRequest, replay: Replay) -> list[tup
         return [parse_ledger_entry_id(line) for line in request.POST.getlist("line")]
     except ValueError as error:
         raise Http404("This message is not in the replay.") from error
-
-
-def _has_matching_id(row: LedgerMessage, ids: set[str]) -> bool:
-    return row.message_id in ids or row.replay_key in ids
 
 
 urlpatterns: list[URLPattern] = [

@@ -9,7 +9,6 @@ from django.utils import timezone
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers.core import clock
-from brokers.jobs.models import JobState
 from brokers.jobs.services import JobError
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
@@ -69,12 +68,8 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
     actor = get_request_actor(request)
     try:
         if verb == "resume" and "rate" in request.POST:
-            rate = parse_replay_rate(request.POST["rate"])
-            if rate != replay.spec.rate:
-                replay_controls.set_replay_rate(actor, replay.job, rate)
+            replay_controls.set_replay_rate(actor, replay.job, parse_replay_rate(request.POST["rate"]))
         if verb == "resume" and "unprotected" in request.POST:
-            if replay.job.state == JobState.RUNNING:
-                replay_controls.pause_resume_or_cancel_replay(actor, replay.job, "pause")
             replay_controls.disable_replay_protection(actor, replay.job)
         if verb == "resume" and "skip_undo" in request.POST:
             replay_controls.disable_undo(actor, replay.job)

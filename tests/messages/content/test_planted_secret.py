@@ -27,6 +27,7 @@ from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.spec import MessageSelection, Target
+from brokers.messages.sending.preparing.dry_run_report import HeldBackCount
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import get_command_line_actor
@@ -35,7 +36,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.integrations.mcp import tools, write_tools
 from dashboard.integrations.mcp.caller import CALLER, Caller
 from dashboard.messages.actions.content import save_schema
-from dashboard.messages.queries.replays.dry_run import DryRunSummary, SkippedMessages, Way
+from dashboard.messages.queries.replays.dry_run import DryRunSummary, Way
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.samples import AVRO_FILES, build_descriptor_set, encode_avro_invoice, encode_protobuf_order
 from tests.support.builders import make_user
@@ -272,7 +273,7 @@ def test_error_text_of_messages_requires_the_peek_permission(here: Broker, vhost
 def test_new_masking_rule_applies_to_earlier_dry_runs() -> None:
     ways = (Way("orders", (f"order.{SECRET}",), 0, ("work",), 1), Way("", ("work",), 0, ("work",), 1))
     reasons = (f"No queue is bound to exchange orders with the routing key {SECRET}.", f"No queue gets key {SECRET}.")
-    summary = DryRunSummary(0, 4, 4, 2, 2, ways=ways, stays=tuple(SkippedMessages(reason, 1) for reason in reasons))
+    summary = DryRunSummary(0, 4, 4, 2, 2, ways=ways, stays=tuple(HeldBackCount(reason, 1) for reason in reasons))
     rule = MaskingRule.objects.create(kind="field", pattern="name")
     masked = summary.with_masked_routing_keys(load_content_reader())
     assert [way.keys for way in masked.ways] == [(MASK,), ("work",)]

@@ -1,13 +1,11 @@
 """Replays messages from the archive or from undo copies."""
 
 from collections import Counter
-from itertools import islice
 
 from django.db.models import Max, QuerySet
 
 from brokers.messages.index.attempts import count_returned_originals
 from brokers.messages.jobs.archive.archiving import get_archived_messages
-from brokers.messages.jobs.replay.database_move import move_within_database
 from brokers.messages.jobs.replay.replay_pass import ReplayAttempt, require_no_resource_alarm
 from brokers.messages.jobs.sources.archive_source import ArchiveSource
 from brokers.messages.jobs.sources.stored_source import StoredSource
@@ -16,17 +14,15 @@ from brokers.messages.ledger import dead_lettered_again, ledger
 from brokers.messages.ledger.redeliveries import RedeliveryTracker, load_possibly_sent_messages
 from brokers.messages.ledger.state import edit_state, load_state
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.reading.queue_lock import lock_queue
 from brokers.messages.sending.batch import SpaceLimit
 from brokers.messages.sending.loop.intake import ReplayLimits
-from brokers.messages.sending.preparing.put_back import QueueSpace
 from brokers.messages.store.undo_copies import summarize_undo_copies
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.registry.connections import get_amqp_address
 
 
 class ArchiveReplayAttempt(ReplayAttempt):
-    """One attempt to replay, put back or delete messages that Warren has stored."""
+    """One attempt to move messages that Warren has stored."""
 
     def run(self) -> bool:
         """Move the messages, and return whether the job is complete."""
@@ -35,25 +31,21 @@ class ArchiveReplayAttempt(ReplayAttempt):
         total = self._fix_total(skipped.total())
         source = self._open_archive() if spec.undo_of is None else UndoSource(spec, skipped)
         try:
-            if spec.archives or (spec.has_archive_ids and spec.target is None):
-                move_within_database(self.running, self.source, source, total)
-                return True
-            require_no_resource_alarm(self.target)
-            self._load_routes()
-            if not spec.is_put_back:
-                return self._send_messages(source, total)
-            with lock_queue(self.source, spec.vhost, spec.queue, job_id=self.running.job.pk) as hold:
-                space = QueueSpace(hold, spec, is_paced=self._is_paced)
-                remaining = total - ledger.count_outcomes(self.running.job.pk).total()
-                messages = (message.raw for batch in source.iter_batches() for message in batch)
-                space.require_space(islice(messages, max(0, remaining)))
-                return self._send_messages(source, total, space)
+            return self._move_stored_messages(source, total)
         finally:
             self.running.save_progress(counts={"left": self._count_stored_messages()})
             if damaged := source.count_damaged():
                 # A job for the first few messages reads ahead, and can fill its count with intact ones.
                 lacking = total - ledger.count_outcomes(self.running.job.pk).total()
                 self.running.save_progress(counts={"damaged": max(0, min(damaged, lacking))})
+
+    def _move_stored_messages(self, source: StoredSource, total: int) -> bool:
+        self._prepare_target()
+        return self._send_messages(source, total)
+
+    def _prepare_target(self) -> None:
+        require_no_resource_alarm(self.target)
+        self._load_routes()
 
     def _get_archived_messages(self) -> QuerySet[ArchivedMessage]:
         return get_archived_messages(self.source, self.spec.vhost, self.spec.queue)

@@ -12,6 +12,7 @@ from brokers.jobs.periodic.parts import run_part
 from brokers.jobs.services import BusyError
 from brokers.messages.index.store import find_latest_scan
 from brokers.messages.jobs.peek.job import start_scan
+from brokers.messages.ledger.replay_job import load_target_broker
 from brokers.messages.ledger.spec import Spec, parse_replay_spec
 from brokers.messages.ledger.state import load_state
 from brokers.messages.ledger.watch_state import Watch, load_watch
@@ -23,7 +24,6 @@ from brokers.messages.sending.watch.queues import QueueMeter, count_removed_mess
 from brokers.messages.sending.watch.results import save_watch
 from brokers.messages.sending.watch.signals import replay_checked
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ def _has_removed_messages(job: Job, meter: QueueMeter, queue: str) -> bool:
 def check_replay(job: Job) -> None:
     """Update a replay's outcome from the broker, and schedule the next check."""
     spec, watch, began_ms = parse_replay_spec(job.params), load_watch(job.progress), clock.now_ms()
-    broker = Broker.objects.filter(pk=spec.target_broker_id or job.broker_id or 0).first()
+    broker = load_target_broker(job, spec)
     if broker is None:
         watch.error = "The broker was removed from Warren."
         save_watch(job, watch, None)

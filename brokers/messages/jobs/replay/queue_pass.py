@@ -20,7 +20,6 @@ from brokers.messages.reading.queues.counts import count_remaining_messages, fet
 from brokers.messages.reading.queues.disk_write import DiskWriteWait, SourceWriteWait, delays_writes
 from brokers.messages.sending.loop.intake import ReplayLimits
 from brokers.messages.sending.loop.mover import PASS_AT_MOST_S, MessageMover
-from brokers.messages.sending.loop.pace import ReplayRateLimiter
 from brokers.messages.sending.watch.crash_loss import can_lose_dead_letters
 from brokers.messages.sending.watch.monitor import SourceRead
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -38,10 +37,8 @@ _ASKED_AGAIN_AFTER_S = 2.0
 class QueueReplayAttempt(ReplayAttempt):
     """One attempt to replay messages from a queue."""
 
-    def __init__(
-        self, running: RunningJob, spec: Spec, source: Broker, target: Broker, pace: ReplayRateLimiter
-    ) -> None:
-        super().__init__(running, spec, source, target, pace)
+    def __init__(self, running: RunningJob, spec: Spec, source: Broker, target: Broker) -> None:
+        super().__init__(running, spec, source, target)
         # Whether a pass has read and requeued messages since the replay was started or resumed.
         self._has_read = False
         # When a connection last failed. The broker holds that connection's messages until it notices.
@@ -112,23 +109,13 @@ class QueueReplayAttempt(ReplayAttempt):
             if self._missing.count and source is not None:
                 self._missing.count = max(0, self._missing.count - source.hold.rescued)
                 running.save_progress(counts={"missing": self._missing.count})
-            self._update_archived_count(0 if source is None else source.hold.rescued + source.stored)
+            if archived := self._add_archived_at_limit(0 if source is None else source.hold.rescued + source.stored):
+                running.save_progress(counts={"to_inbox": archived})
             self._recount_safety_copies()
 
-    def _update_archived_count(self, at_limit: int) -> None:
-        """Update the job's count of archived messages at the end of a replay attempt.
-
-        `at_limit` is the number of messages that the attempt had to archive because they reached their delivery limit.
-        """
-        running = self.running
-        if self.spec.archives:
-            with edit_state(running) as state:
-                state.archived_at_limit += at_limit
-            count = ledger.count_messages_archived_by_job(running.job.pk, running.progress)
-        else:
-            count = running.counts.get("to_inbox", 0) + at_limit
-        if count:
-            running.save_progress(counts={"to_inbox": count})
+    def _add_archived_at_limit(self, count: int) -> int:
+        """Return the job's number of archived messages, after `count` more reached their delivery limit."""
+        return int(self.running.counts.get("to_inbox", 0)) + count
 
     def _replay_locked_queue(self, source: QueueSource, reading: Connection, publishing: Connection) -> bool:
         """Run one pass, and return whether the replay is complete."""

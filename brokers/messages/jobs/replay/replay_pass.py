@@ -1,5 +1,8 @@
 """The logic that is shared by replays from a queue and replays from the archive."""
 
+from abc import ABC, abstractmethod
+from collections import Counter
+
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content.job_grouping import load_job_reader
@@ -9,8 +12,8 @@ from brokers.messages.ledger import attachment, doubt_log, ledger
 from brokers.messages.ledger.doubt_log import Cause
 from brokers.messages.ledger.ledger import MessageOutcome, Repeat
 from brokers.messages.ledger.redeliveries import RedeliveryTracker
-from brokers.messages.ledger.spec import PutBackSpec, Spec
-from brokers.messages.ledger.state import edit_state, load_state
+from brokers.messages.ledger.spec import Spec
+from brokers.messages.ledger.state import edit_state
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.sending.batch import MessageSource, Preparer, SpaceLimit
@@ -22,7 +25,6 @@ from brokers.messages.sending.loop.target_gate import TargetAvailabilityGuard, f
 from brokers.messages.sending.loop.target_pacer import TargetPacer
 from brokers.messages.sending.loop.target_probe import TargetQueueInspector
 from brokers.messages.sending.preparing.preparation import build_message_preparer
-from brokers.messages.sending.preparing.put_back import PutBackPreparer
 from brokers.messages.sending.preparing.risks import RiskCheck
 from brokers.messages.sending.preparing.routes import Routes
 from brokers.messages.sending.preparing.selection_filter import PreviousReplayKeys, ReplayFilter
@@ -40,23 +42,21 @@ from brokers.topology.reading import Topology
 BROKER_REMOVED = "The broker was removed from Warren. Unsent messages are still in their queue."
 
 
-class ReplayAttempt:
+class ReplayAttempt(ABC):
     """Base class for one attempt to replay messages.
 
     `moved_at` is the monotonic time at which the replay last made progress.
     """
 
-    def __init__(
-        self, running: RunningJob, spec: Spec, source: Broker, target: Broker, pace: ReplayRateLimiter
-    ) -> None:
+    def __init__(self, running: RunningJob, spec: Spec, source: Broker, target: Broker) -> None:
         self.running = running
         self.spec = spec
         self.source = source
         self.target = target
-        self.pace = pace
+        self.pace = ReplayRateLimiter(running.job.pk, spec.rate)
         self.target_vhost = spec.target_vhost
         self.monitor = ReplayMonitor(running, spec, target)
-        self._throttle = Throttle(pace, self.monitor, running.paced)
+        self._throttle = Throttle(self.pace, self.monitor, running.paced)
         # Progress resets the time that the replay waits for a failed broker.
         self.moved_at = clock.monotonic()
         # How many attempts since then have cost deliveries and ended in an error.
@@ -67,6 +67,10 @@ class ReplayAttempt:
         self._sources = SourceFinder(spec.queue, self._routes.topology)
         self._attachment = attachment.load_attachment(running.job, spec)
         self._safety_copy_count = get_safety_copies().filter(job=running.job).count()
+
+    @abstractmethod
+    def run(self) -> bool:
+        """Move messages, and return whether the job is complete."""
 
     def reload_brokers(self) -> None:
         """Reload the source and target brokers from the database, in case polling has switched nodes.
@@ -167,9 +171,7 @@ class ReplayAttempt:
 
     @property
     def _is_paced(self) -> bool:
-        # A dead-letter queue had the same TTL and no consumers before the messages left it.
-        returns_dead_letters = self.spec.is_put_back and self._sources.is_dead_letter_queue
-        return (self.spec.max_backlog is not None or self.spec.keeps_length_limits) and not returns_dead_letters
+        return self.spec.max_backlog is not None or self.spec.keeps_length_limits
 
     def _build_pacer(self) -> TargetPacer | None:
         if not self._is_paced:
@@ -180,8 +182,7 @@ class ReplayAttempt:
         )
 
     def _build_preparer(self, exchanges: TargetExchanges, publishing: Connection) -> Preparer:
-        if isinstance(self.spec, PutBackSpec):
-            return PutBackPreparer(self.target, self.spec, self._sources, exchanges, publishing.frame_max)
+        del publishing
         return build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit)
 
     def _recount_safety_copies(self) -> None:
@@ -223,14 +224,14 @@ class ReplayAttempt:
             extra += line.entry.repeat is Repeat.REDELIVERED
         return message_filter, keys, extra
 
+    def _count_results(self, outcomes: Counter[MessageOutcome]) -> dict[str, int]:
+        """Return the counts that only this kind of job has."""
+        return {"deleted": outcomes[MessageOutcome.DELETED]} if self.spec.deletes else {}
+
     def _build_job_counts(self, mover: MessageMover, total: int) -> dict[str, int]:
         """Return the job's message counts (total, sent, in doubt and so on) for the UI and the API."""
         by = mover.counts
-        counts = {"deleted": by[MessageOutcome.DELETED]} if self.spec.deletes else {}
-        if self.spec.archives and by[MessageOutcome.DELETED]:
-            counts["to_inbox"] = by[MessageOutcome.DELETED] + load_state(self.running.progress).archived_at_limit
-        if self.spec.is_put_back:
-            counts["put_back"] = by[MessageOutcome.SENT]
+        counts = self._count_results(by)
         if by[MessageOutcome.SENT_BEFORE]:
             counts["sent_before"] = by[MessageOutcome.SENT_BEFORE]
         if self._safety_copy_count:

@@ -5,15 +5,15 @@ import logging
 from brokers.core import clock
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.messages.errors import ReplayError, ReplayPausedError
-from brokers.messages.jobs.replay.archive_pass import ArchiveReplayAttempt
 from brokers.messages.jobs.replay.arrivals import search_target_queues
-from brokers.messages.jobs.replay.queue_pass import QueueReplayAttempt
-from brokers.messages.jobs.replay.replay_pass import BROKER_REMOVED
+from brokers.messages.jobs.replay.kinds import choose_attempt
+from brokers.messages.jobs.replay.replay_pass import BROKER_REMOVED, ReplayAttempt
 from brokers.messages.jobs.sources.archive_source import return_unconfirmed_messages_to_archive
 from brokers.messages.ledger import doubt_log, ledger
 from brokers.messages.ledger.dead_lettered_again import describe_replay_result, describe_test_batch
 from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.redeliveries import fetch_last_restart_ms
+from brokers.messages.ledger.replay_job import load_target_broker
 from brokers.messages.ledger.spec import Spec, parse_replay_spec
 from brokers.messages.ledger.state import edit_state, load_state, report_stall
 from brokers.messages.ledger.watch_state import load_watch
@@ -22,14 +22,12 @@ from brokers.messages.reading.delivery_limit.interrupted_reads import MAX_FAILED
 from brokers.messages.reading.queue_lock import QueueBusyError
 from brokers.messages.reading.queues.counts import count_remaining_messages
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
-from brokers.messages.sending.loop.pace import ReplayRateLimiter
 from brokers.messages.sending.watch.crash_loss import detect_possible_loss
 from brokers.messages.sending.watch.result_warnings import list_warnings
 from brokers.messages.store.durable_commits import durable_commits
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
 from brokers.registry.connections import get_amqp_address
-from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
 
@@ -39,20 +37,16 @@ _STARTING_S = 75.0
 _SHORTEST_REST_S = 0.5
 _LONGEST_REST_S = 15.0
 
-_Attempt = ArchiveReplayAttempt | QueueReplayAttempt
-
 
 def run_replay(running: RunningJob) -> None:
     """Run or resume a replay. Raises StopJob, JobFailedError, ReplayError or BrokerError."""
     spec = parse_replay_spec(running.params)
     source = running.job.broker
-    target = source if spec.target_broker_id is None else Broker.objects.filter(pk=spec.target_broker_id).first()
+    target = load_target_broker(running.job, spec)
     if source is None or target is None:
         raise ReplayError(BROKER_REMOVED)
     with durable_commits():
-        kind = ArchiveReplayAttempt if spec.from_archive else QueueReplayAttempt
-        attempt = kind(running, spec, source, target, ReplayRateLimiter(running.job.pk, spec.rate))
-        _replay_with_retries(running, attempt)
+        _replay_with_retries(running, choose_attempt(spec)(running, spec, source, target))
 
 
 class _Backoff:
@@ -81,7 +75,7 @@ class _Backoff:
         return rest_s
 
 
-def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
+def _replay_with_retries(running: RunningJob, one_pass: ReplayAttempt) -> None:
     backoff = _Backoff()
     _record_lack_of_space(running, lacks_space=False)
     # On every start or resume, assume that messages may have been sent without a recorded confirm.
@@ -124,7 +118,7 @@ def _record_lack_of_space(running: RunningJob, *, lacks_space: bool) -> None:
         state.lacks_space = lacks_space
 
 
-def _stop_retrying(running: RunningJob, one_pass: _Attempt, error: BrokerError | QueueBusyError) -> JobFailedError:
+def _stop_retrying(running: RunningJob, one_pass: ReplayAttempt, error: BrokerError | QueueBusyError) -> JobFailedError:
     _record_unconfirmed_messages(running, doubt_log.Cause.CONNECTION_LOST)
     parts = [error.detail, error.remedy, _describe_leftovers(running, one_pass.spec)]
     if one_pass.failed_reads >= MAX_FAILED_READS:
@@ -132,7 +126,7 @@ def _stop_retrying(running: RunningJob, one_pass: _Attempt, error: BrokerError |
     return JobFailedError(" ".join(filter(None, parts)))
 
 
-def _run_pass(running: RunningJob, one_pass: _Attempt, *, was_interrupted: bool) -> bool:
+def _run_pass(running: RunningJob, one_pass: ReplayAttempt, *, was_interrupted: bool) -> bool:
     """Return whether the replay is complete."""
     while not one_pass.pace.count_messages_allowed_now():
         _sleep_interruptibly(running, 0.1)
@@ -163,7 +157,7 @@ def _record_unconfirmed_messages(running: RunningJob, cause: doubt_log.Cause) ->
     return_unconfirmed_messages_to_archive(job_id)
 
 
-def _record_possible_loss(running: RunningJob, one_pass: _Attempt, *, is_final: bool) -> None:
+def _record_possible_loss(running: RunningJob, one_pass: ReplayAttempt, *, is_final: bool) -> None:
     state = load_state(running.progress)
     watch = load_watch(running.progress)
     suspects_restart = is_final and state.has_lost_connection
@@ -171,7 +165,7 @@ def _record_possible_loss(running: RunningJob, one_pass: _Attempt, *, is_final: 
         running.save_progress(counts={"possible_loss": 1})
 
 
-def _record_result(running: RunningJob, one_pass: _Attempt) -> None:
+def _record_result(running: RunningJob, one_pass: ReplayAttempt) -> None:
     detail = (
         describe_replay_result(running.counts)
         + one_pass.describe_disappeared_messages()
@@ -183,7 +177,7 @@ def _record_result(running: RunningJob, one_pass: _Attempt) -> None:
     running.detail = " ".join([detail, *_build_result_notes(running, one_pass.spec), *list_warnings(running.counts)])
 
 
-def _recheck_for_broker_restart(running: RunningJob, one_pass: _Attempt) -> None:
+def _recheck_for_broker_restart(running: RunningJob, one_pass: ReplayAttempt) -> None:
     """Check again whether a restart of the target broker explains the replay's unconfirmed messages.
 
     The first check can miss a restart, because a node that is still starting may not report its uptime.
@@ -235,7 +229,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     return f"{detail}."
 
 
-def _describe_messages_that_cannot_be_resent(running: RunningJob, one_pass: _Attempt) -> str:
+def _describe_messages_that_cannot_be_resent(running: RunningJob, one_pass: ReplayAttempt) -> str:
     """Return a warning if some unconfirmed messages have left the source queue and so can't be resent."""
     spec, counts = one_pass.spec, running.counts
     if spec.from_archive or spec.target is None or not counts.get("in_doubt") or "left" not in counts:
@@ -257,7 +251,7 @@ def _sleep_interruptibly(running: RunningJob, seconds: float) -> None:
         clock.sleep(0.1)
 
 
-def _search_for_unconfirmed_messages(running: RunningJob, one_pass: _Attempt) -> None:
+def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ReplayAttempt) -> None:
     """Search the target queues for unconfirmed messages, to find out whether they arrived.
 
     This runs once each time a replay resumes after an interruption.
@@ -276,7 +270,7 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: _Attempt) ->
     doubt_log.record_search_results(running, search_target_queues(job.pk, one_pass.target, one_pass.target_vhost))
 
 
-def _save_remaining_count(running: RunningJob, one_pass: _Attempt) -> None:
+def _save_remaining_count(running: RunningJob, one_pass: ReplayAttempt) -> None:
     """Save the number of messages left in the source queue after a replay has failed.
 
     Nothing is saved if the broker is unreachable.

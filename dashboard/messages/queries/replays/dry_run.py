@@ -12,7 +12,7 @@ from brokers.core.text.wording import format_quantity
 from brokers.core.units.plurals import pluralize
 from brokers.messages.content.reading import MASK, ContentReader
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
-from brokers.messages.sending.preparing.dry_run_report import DryRun
+from brokers.messages.sending.preparing.dry_run_report import DryRun, Duplicates, HeldBackCount
 
 # The maximum number of routes, keys and reasons listed. The rest are only counted.
 _NAMED = 6
@@ -31,20 +31,6 @@ class Way(msgspec.Struct, frozen=True):
     keys: tuple[str, ...]
     more_keys: int
     queues: tuple[str, ...]
-    count: int
-
-
-class SkippedMessages(msgspec.Struct, frozen=True):
-    """A reason why a replay would skip messages, and the number of messages skipped for that reason."""
-
-    reason: str
-    count: int
-
-
-class DuplicateDeliveries(msgspec.Struct, frozen=True):
-    """The number of messages that a queue would receive a second time."""
-
-    queue: str
     count: int
 
 
@@ -82,11 +68,11 @@ class DryRunSummary(msgspec.Struct, frozen=True):
     why: str = ""
     ways: tuple[Way, ...] = ()
     others: int = 0
-    stays: tuple[SkippedMessages, ...] = ()
+    stays: tuple[HeldBackCount, ...] = ()
     left_off: tuple[str, ...] = ()
     lost_if_rejected: str = ""
     full: tuple[str, ...] = ()
-    duplicates: tuple[DuplicateDeliveries, ...] = ()
+    duplicates: tuple[Duplicates, ...] = ()
     died_in: tuple[str, ...] = ()
     gone: tuple[str, ...] = ()
     held_by_consumers: int = 0
@@ -118,7 +104,7 @@ class DryRunSummary(msgspec.Struct, frozen=True):
 
     def without_target_names(self) -> DryRunSummary:
         """Return a copy with counts but no names, for users who may not see where the replay sends messages."""
-        stays = tuple(SkippedMessages("", stay.count) for stay in self.stays)
+        stays = tuple(HeldBackCount("", stay.count) for stay in self.stays)
         return DryRunSummary(
             self.at_ms,
             self.total,
@@ -141,13 +127,11 @@ class DryRunSummary(msgspec.Struct, frozen=True):
                 msgspec.structs.replace(way, keys=tuple(key and MASK for key in way.keys)) if way.exchange else way
                 for way in ways
             )
-            stays = tuple(
-                SkippedMessages(_UNROUTABLE_KEY.sub(rf"\1{MASK}.", stay.reason), stay.count) for stay in stays
-            )
+            stays = tuple(HeldBackCount(_UNROUTABLE_KEY.sub(rf"\1{MASK}.", stay.reason), stay.count) for stay in stays)
         return msgspec.structs.replace(
             self,
             ways=tuple(msgspec.structs.replace(way, keys=tuple(map(mask, way.keys))) for way in ways),
-            stays=tuple(SkippedMessages(mask(stay.reason), stay.count) for stay in stays),
+            stays=tuple(HeldBackCount(mask(stay.reason), stay.count) for stay in stays),
         )
 
     @property
@@ -178,8 +162,7 @@ def summarize_dry_run(dry_run: DryRun, at_ms: int, *, first: int | None = None) 
         for (exchange, queues), keys in together.items()
     ]
     ways.sort(key=lambda way: -way.count)
-    stays = [SkippedMessages(stay.reason, stay.count) for stay in dry_run.stay]
-    stay = sum(entry.count for entry in stays)
+    stay = sum(entry.count for entry in dry_run.stay)
     return DryRunSummary(
         at_ms=at_ms,
         total=dry_run.total if first is None else min(first, dry_run.total),
@@ -189,13 +172,11 @@ def summarize_dry_run(dry_run: DryRun, at_ms: int, *, first: int | None = None) 
         why=dry_run.why,
         ways=tuple(ways[:_NAMED]),
         others=sum(way.count for way in ways[_NAMED:]),
-        stays=tuple(stays[:_NAMED]),
+        stays=dry_run.stay[:_NAMED],
         left_off=dry_run.left_off,
         lost_if_rejected=dry_run.lost_if_rejected,
         full=dry_run.full,
-        duplicates=tuple(
-            DuplicateDeliveries(duplicate.queue, duplicate.count) for duplicate in dry_run.duplicates[:_NAMED]
-        ),
+        duplicates=dry_run.duplicates[:_NAMED],
         died_in=tuple(name for name in dry_run.died_in if any(name in way.queues for way in dry_run.go))[:_NAMED],
         gone=dry_run.gone[:_NAMED],
         held_by_consumers=dry_run.held_by_consumers,

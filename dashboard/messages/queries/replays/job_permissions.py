@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from brokers.jobs.models import Job
+from brokers.messages.ledger.replay_job import load_target_broker
 from brokers.messages.ledger.spec import Spec, parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import PermissionTarget, describe_missing_permission
@@ -30,8 +31,7 @@ def describe_missing_job_permission(rights: Rights, job: Job) -> str:
     # Resolving messages in doubt continues the job that left them.
     while spec.settles and (earlier := Job.objects.filter(pk=spec.settles.job_id).first()):
         spec = parse_replay_spec(earlier.params)
-    target = job.broker if spec.target_broker_id is None else Broker.objects.filter(pk=spec.target_broker_id).first()
-    for permission, place in list_requirements(spec, job.broker, target):
+    for permission, place in list_requirements(spec, job.broker, load_target_broker(job, spec)):
         if not rights.has_permission(permission, place.broker.pk if place.broker else None, place.vhost or None):
             return describe_missing_permission(rights, permission, place.broker, place.vhost)
     return ""

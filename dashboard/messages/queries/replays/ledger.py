@@ -3,6 +3,7 @@
 The ledger is stored in batches, and only the batches that are needed are decoded.
 """
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
@@ -11,7 +12,7 @@ from django.db.models import QuerySet
 
 from brokers.messages.content.reading import MASK, ContentReader
 from brokers.messages.index.originals import OriginalFinder
-from brokers.messages.ledger.ledger import Entry, MessageOutcome
+from brokers.messages.ledger.ledger import Entry, MessageOutcome, count_outcomes
 from brokers.messages.models import LedgerBatch
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage as Message
@@ -173,6 +174,17 @@ def find_ledger_messages(replay: Replay, message_id: str, count: int) -> LedgerM
     return matches
 
 
+def filter_by_ids(messages: list[LedgerMessage], ids: str, *, excludes: bool) -> tuple[list[LedgerMessage], int]:
+    """Filter by pasted message IDs or replay keys. Also return how many messages couldn't be compared."""
+    wanted = {*re.split(r"[\s,;\"']+", ids), *map(str.strip, ids.splitlines())} - {""}
+    known = messages
+    if not any(one.replay_key in wanted for one in messages):
+        # A message with a masked ID may or may not be in the list, so leave it out of both selections.
+        known = [one for one in messages if MASK not in one.message_id]
+    found = [one for one in known if wanted.isdisjoint((one.message_id, one.replay_key)) == excludes]
+    return found, len(messages) - len(known)
+
+
 def parse_ledger_entry_id(line: str) -> tuple[int, int]:
     """Split the ID of a replay log entry, such as `3-17`, into a batch number and an index. Raises ValueError."""
     batch, _, place = line.partition("-")
@@ -181,11 +193,8 @@ def parse_ledger_entry_id(line: str) -> tuple[int, int]:
 
 def count_ledger_entries(job_id: int, outcomes: Collection[MessageOutcome] = ()) -> int:
     """Count the messages in a replay's log, optionally only those with the given outcomes."""
-    chosen = bytes(outcomes)
-    return sum(
-        _count_matching_outcomes(bytes(codes), chosen)
-        for codes in _get_ledger_batches(job_id).values_list("outcomes", flat=True).iterator()
-    )
+    counts = count_outcomes(job_id)
+    return sum(counts[outcome] for outcome in outcomes or counts)
 
 
 def _read_message_id(message: Message) -> str:
