@@ -26,7 +26,7 @@ def list_doubts(job: Job, lines: Iterable[tuple[int, int]] | None) -> list[ledge
     """Return a job's messages in doubt. `lines` selects them by (batch, index in batch), and None selects all."""
     places = None if lines is None else set(lines)
     doubts = ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
-    return [line for line in doubts if places is None or (line.batch, line.place) in places]
+    return [line for line in doubts if places is None or line.position in places]
 
 
 def require_ended_job(job: Job) -> Broker:
@@ -54,7 +54,7 @@ def start_job_for_unconfirmed_messages(
     if not doubts:
         raise ReplayError("None of these messages is still in doubt.")
     select = MessageSelection(digests=tuple(line.entry.digest.hex() for line in doubts))
-    settles = UnconfirmedMessages(job.pk, tuple((line.batch, line.place) for line in doubts))
+    settles = UnconfirmedMessages(job.pk, tuple(line.position for line in doubts))
     if not again:
         resolve = ResolveSpec(
             spec.vhost,
@@ -105,12 +105,12 @@ def copy_outcomes_to_original_replay(settling_job: Job) -> None:
         outcome = became[line.entry.digest].pop() if became[line.entry.digest] else None
         if outcome is MessageOutcome.DOUBT and spec.target is None:
             # The deletion is in doubt, but the message was certainly not resent.
-            decided[line.batch, line.place] = MessageOutcome.ARRIVED
+            decided[line.position] = MessageOutcome.ARRIVED
         elif outcome in _DECIDED:
-            decided[line.batch, line.place] = _DECIDED[outcome]
+            decided[line.position] = _DECIDED[outcome]
         elif outcome is None and settling_job.state == JobState.DONE:
             # The whole queue was read without finding the message.
-            decided[line.batch, line.place] = MessageOutcome.MISSING
+            decided[line.position] = MessageOutcome.MISSING
     ledger.update_message_outcomes(job.pk, decided)
     counts = ledger.count_outcomes(job.pk)
     job.counts |= {"in_doubt": counts[MessageOutcome.DOUBT], "sent": sum(counts[outcome] for outcome in ledger.ARRIVED)}

@@ -139,6 +139,10 @@ class LoggedMessage:
     written_ms: int
     settled_ms: int | None
 
+    @property
+    def position(self) -> tuple[int, int]:
+        return self.batch, self.place
+
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(list[Entry])

@@ -59,4 +59,4 @@ def answer_that_consumer_doesnt_retry(actor: Actor, replay: Replay, queue: str) 
     state = load_state(replay.job.progress)
     if replay.target is None or queue not in {*state.refused_queues, *state.unanswered_queues}:
         raise ActionRefusedError(f"Job {replay.job.pk} has no question about this queue.")
-    save_retry_answers(actor, replay.target, replay.target_vhost, {queue: "no"})
+    save_retry_answers(actor, replay.target, replay.spec.target_vhost, {queue: "no"})

@@ -35,7 +35,7 @@ def search_target_queues(job_id: int, target: Broker, vhost: str) -> dict[tuple[
     """
     logged = ledger.iter_logged_messages(job_id, {MessageOutcome.DOUBT})
     doubts = [line for line in logged if line.entry.publish_id and line.entry.repeat is Repeat.NO]
-    results = dict.fromkeys(_get_positions_in_replay_log(doubts), TargetSearchResult.FAILED)
+    results = {line.position: TargetSearchResult.FAILED for line in doubts}
     arrived: set[tuple[int, int]] = set()
     try:
         for queues, lines in _group_by_target_queues(doubts, target, vhost).items():
@@ -43,17 +43,13 @@ def search_target_queues(job_id: int, target: Broker, vhost: str) -> dict[tuple[
             if result is None:
                 found, result = _search_queue(queues[0], lines, target, vhost)
                 arrived.update(found)
-            results |= dict.fromkeys(_get_positions_in_replay_log(lines), result)
+            results |= {line.position: result for line in lines}
     except UnreachableError:
         raise
     except (BrokerError, PeekRefusedError, QueueBusyError) as error:
         logger.info("Messages of job %s remain in doubt: %s", job_id, error.detail)
     ledger.update_message_outcomes(job_id, dict.fromkeys(arrived, MessageOutcome.FOUND))
     return {place: result for place, result in results.items() if place not in arrived}
-
-
-def _get_positions_in_replay_log(lines: list[LoggedMessage]) -> list[tuple[int, int]]:
-    return [(line.batch, line.place) for line in lines]
 
 
 def _group_by_target_queues(
@@ -75,7 +71,7 @@ def _search_queue(
     queue: str, lines: list[LoggedMessage], target: Broker, vhost: str
 ) -> tuple[list[tuple[int, int]], TargetSearchResult]:
     """Return (batch number, index in batch) for each replayed message in a queue, and the result for the others."""
-    places = {line.entry.publish_id: (line.batch, line.place) for line in lines}
+    places = {line.entry.publish_id: line.position for line in lines}
     arrived: list[tuple[int, int]] = []
 
     def record_message_if_expected(message: PeekedMessage) -> None:

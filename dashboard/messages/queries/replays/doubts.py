@@ -100,7 +100,7 @@ def group_unconfirmed_messages(replay: Replay) -> list[UnconfirmedMessageGroup]:
         cause, search = doubt_log.explain_unconfirmed_message(line, records, from_archive=replay.spec.from_archive)
         if cause is Cause.REDELIVERED and line.entry.digest in identical:
             cause = Cause.IDENTICAL
-        lines[cause, search].append((line.batch, line.place))
+        lines[cause, search].append(line.position)
     groups = [
         UnconfirmedMessageGroup(cause, search, tuple(members), *recommend_whether_to_resend(cause, search, replay.spec))
         for (cause, search), members in lines.items()

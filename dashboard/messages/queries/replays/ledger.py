@@ -19,20 +19,9 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage as Message
 from dashboard.messages.queries.replays.visible_replays import Replay
 
 # The outcome names used in the API, URLs and exports.
-NAMES = {
+NAMES = {outcome: outcome.name.lower() for outcome in MessageOutcome} | {
     MessageOutcome.INTENT: "sending",
-    MessageOutcome.SENT: "sent",
     MessageOutcome.DOUBT: "in_doubt",
-    MessageOutcome.UNROUTABLE: "unroutable",
-    MessageOutcome.REFUSED: "refused",
-    MessageOutcome.HELD: "held",
-    MessageOutcome.ARRIVED: "arrived",
-    MessageOutcome.SENT_AGAIN: "sent_again",
-    MessageOutcome.DELETED: "deleted",
-    MessageOutcome.MISSING: "missing",
-    MessageOutcome.FOUND: "found",
-    MessageOutcome.STORED: "stored",
-    MessageOutcome.SENT_BEFORE: "sent_before",
 }
 BY_NAME = {name: outcome for outcome, name in NAMES.items()}
 # Unconfirmed outcomes, including those that a user resolved.

@@ -63,13 +63,7 @@ class LedgerRow:
         return bool(self.message.exchange or self.message.routing_key)
 
     @property
-    def attempt_number(self) -> str:
-        """The number of times the message has been replayed, including this replay."""
-        return formats.format_count(self.message.replays + 1)
-
-    @property
     def formatted_size(self) -> str:
-        """The formatted body size."""
         return formats.format_size(self.message.size)
 
 
@@ -177,7 +171,7 @@ class ReplayPage:
             broker_id = replay.job.broker_id
             return build_dead_letters_url(broker_id, replay.spec.vhost, replay.spec.queue) if broker_id else ""
         name = max(queues, key=lambda name: (queues[name].failed, queues[name].suspected + queues[name].unread))
-        return build_dead_letters_url(replay.target.pk, replay.target_vhost, name)
+        return build_dead_letters_url(replay.target.pk, replay.spec.target_vhost, name)
 
     @property
     def matching_entry_count(self) -> int:
@@ -240,7 +234,7 @@ class ReplayPage:
         reached = replay.target_queues or tuple(load_watch(replay.job.progress).targets)
         if replay.hides_target or replay.target is None or len(reached) != 1:
             return None
-        return replay.target.pk, replay.target_vhost, reached[0]
+        return replay.target.pk, replay.spec.target_vhost, reached[0]
 
     @property
     def rate_limit_form_value(self) -> str:
@@ -299,7 +293,7 @@ def build_replay_page(
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
     cells = build_live_progress_values(replay, progress)
-    tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec)
+    tiles = build_count_tiles(progress, replay.spec)
     listed = NOT_CONFIRMED if open_only else ()
     lines = read_ledger_messages(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
     return ReplayPage(

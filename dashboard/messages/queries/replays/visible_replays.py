@@ -48,15 +48,6 @@ class Replay:
     is_ledger_revealed: bool = False
 
     @property
-    def broker_name(self) -> str:
-        """The name of the source broker."""
-        return self.job.broker.name if self.job.broker else "a removed broker"
-
-    @property
-    def target_vhost(self) -> str:
-        return self.spec.target_vhost
-
-    @property
     def target_description(self) -> str:
         """A description of where the messages go. If a dry run found only a few queues, they are listed by name."""
         if self.hides_target:

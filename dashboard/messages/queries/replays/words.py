@@ -119,50 +119,27 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     return f"{remained}{more} {held}".strip()
 
 
-def build_count_tiles(progress: ReplayProgress, came_back: int, spec: Spec) -> list[Tile]:
-    """Return the tiles that show a replay's message counts, in display order."""
-    remaining = Tile("page.waiting", "Remaining", "queued", "idle", "still in the source")
-    held = Tile("page.held", "Held back", "paused", "idle", "still in the source; the message list has the reason")
-    word = spec.result_label
-    if spec.target is None:
+def build_count_tiles(progress: ReplayProgress, spec: Spec) -> list[Tile]:
+    """Return the tiles for a job's message counts, in display order. The page leaves out those that are zero."""
+    if spec.target:
+        done = Tile("page.confirmed", spec.result_label, "ok", "idle", "confirmed by RabbitMQ")
+        doubt = "sent, not confirmed"
+        if arrived := progress.outcomes[MessageOutcome.ARRIVED]:
+            doubt += f"; {formats.format_count(arrived)} marked as delivered"
+    else:
         detail = "returned to the archive" if spec.is_put_back else "removed from the source"
-        removed = Tile("page.confirmed", word, "ok", "ok", detail)
-        in_doubt = _build_tile_colored_if_nonzero(
-            "page.in_doubt", "In doubt", "doubt", "warning", "needs your decision", progress.uncertain_delivery_count
-        )
-        return [removed, in_doubt, held, remaining]
-    refused, returned = progress.outcomes[MessageOutcome.REFUSED], progress.outcomes[MessageOutcome.UNROUTABLE]
-    arrived = progress.outcomes[MessageOutcome.ARRIVED]
-    why = "unroutable or rejected"
+        done = Tile("page.confirmed", spec.result_label, "ok", "ok", detail)
+        doubt = "needs your decision"
+    refused = progress.outcomes[MessageOutcome.REFUSED]
+    returned = progress.outcomes[MessageOutcome.UNROUTABLE]
+    why = "rejected by the broker" if refused else "unroutable"
     if refused and returned:
         why = f"{formats.format_count(returned)} unroutable, {formats.format_count(refused)} rejected"
-    elif refused:
-        why = "rejected by the broker"
-    elif returned:
-        why = "unroutable"
-    why += "; still in the source"
-    doubt = f"; {formats.format_count(arrived)} marked as delivered" if arrived else ""
     return [
-        Tile("page.confirmed", word, "ok", "idle", "confirmed by RabbitMQ"),
-        _build_tile_colored_if_nonzero(
-            "page.in_doubt",
-            "In doubt",
-            "doubt",
-            "warning",
-            f"sent, not confirmed{doubt}",
-            progress.uncertain_delivery_count,
-        ),
-        _build_tile_colored_if_nonzero(
-            "page.not_delivered", "Not delivered", "critical", "critical", why, refused + returned
-        ),
-        held,
-        _build_tile_colored_if_nonzero(
-            "page.came_back", "Failed again", "dead", "critical", "dead-lettered again after the replay", came_back
-        ),
-        remaining,
+        done,
+        Tile("page.in_doubt", "In doubt", "doubt", "warning", doubt),
+        Tile("page.not_delivered", "Not delivered", "critical", "critical", f"{why}; still in the source"),
+        Tile("page.held", "Held back", "paused", "idle", "still in the source; the message list has the reason"),
+        Tile("page.came_back", "Failed again", "dead", "critical", "dead-lettered again after the replay"),
+        Tile("page.waiting", "Remaining", "queued", "idle", "still in the source"),
     ]
-
-
-def _build_tile_colored_if_nonzero(key: str, word: str, icon: str, tone: str, hint: str, count: int) -> Tile:
-    """Return a tile that is colored only if its count is not zero."""
-    return Tile(key, word, icon, tone if count else "idle", hint)
