@@ -110,10 +110,10 @@ TASKS = (
     HISTORY,
     # Of two concurrent updates, only one commits. Without a lease, a killed worker delays nothing.
     PeriodicTask(
-        label="Archive indexing",
-        run="brokers.messages.index.upkeep.index_changed_archives",
+        label="Message indexing",
+        run="brokers.messages.index.upkeep.index_changed_scans",
         interval_s=0.5,
-        needs_rows="brokers.messages.index.due_check.CHANGED_ARCHIVES",
+        needs_rows="brokers.messages.index.due_check.CHANGED_SCANS",
         lease=False,
         queue=QUEUE,
     ),

@@ -8,11 +8,12 @@ from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
 from brokers.messages.content.models import JobGrouping
 from brokers.messages.follow.collecting import COLLECT
-from brokers.messages.index.changes import mark_archive_changed
+from brokers.messages.index.changes import mark_changed, on_store_changed, request_update
 from brokers.messages.index.store import SCAN
 from brokers.messages.ledger.spec import REPLAY, ArchiveSpec, parse_replay_spec
-from brokers.messages.models import Scan
-from brokers.messages.store.signals import archive_changed, messages_stored
+from brokers.messages.models import Scan, ScanKind
+from brokers.messages.store.signals import messages_stored, store_changed
+from brokers.messages.store.undo_copies import get_undo_segments
 
 
 def register_jobs() -> None:
@@ -20,9 +21,9 @@ def register_jobs() -> None:
     kinds.register_job_kind(REPLAY, _run_replay_job, list_needed_ids=_list_jobs_with_undo_copies)
     kinds.register_job_kind(SCAN, _run_scan_job)
     kinds.register_job_kind(COLLECT, _run_collecting)
-    archive_changed.connect(mark_archive_changed, dispatch_uid="indexing archives")
-    job_ended.connect(_expire_unfinished_scan, dispatch_uid="expiring unfinished scans")
     job_ended.connect(_delete_job_grouping, dispatch_uid="deleting saved groupings")
+    store_changed.connect(on_store_changed, dispatch_uid="indexing")
+    job_ended.connect(_clean_up_peek, dispatch_uid="expiring unfinished scans")
     job_ended.connect(_clean_up_replay, dispatch_uid="resolving messages in doubt")
     messages_stored.connect(_record_archived_failures, dispatch_uid="counting repeat failures")
 
@@ -53,10 +54,12 @@ def _run_collecting(running: RunningJob) -> None:
     run_collecting(running)
 
 
-def _expire_unfinished_scan(job: Job, **_: Any) -> None:
-    """Schedule the deletion of the incomplete scan that a failed or canceled job left behind."""
+def _clean_up_peek(job: Job, **_: Any) -> None:
+    """Delete the scan that a failed or canceled peek left empty, or leave its pending text to the periodic task."""
     if job.kind == SCAN:
-        Scan.objects.filter(pk=job.progress.get("scan"), is_ready=False).update(expires_ms=0)
+        scans = Scan.objects.filter(pk=job.progress.get("scan"))
+        scans.filter(revision=0).update(expires_ms=0)
+        request_update(scans.filter(pending__gt=0))
 
 
 def _delete_job_grouping(job: Job, **_: Any) -> None:
@@ -89,6 +92,8 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
     attachment.delete_unneeded_attachment(job)
     # Someone may have answered during the job.
     release_copies_if_answered(job)
+    for place in get_undo_segments(job.pk).values_list("key__broker", "key__vhost", "key__queue")[:1]:
+        mark_changed(*place, ScanKind.COPIES)
 
 
 def _record_archived_failures(broker_id: int, vhost: str, queue: str, **stored: Any) -> None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from django.db import DEFAULT_DB_ALIAS, transaction
 
-from brokers.messages.models import ArchivedMessage, ArchiveKey, Scan
+from brokers.messages.models import ArchivedMessage, ArchiveKey, Scan, ScanKind
 from brokers.messages.store.contents import erase_messages
 from brokers.messages.store.segments import delete_segments
 from brokers.registry.credentials import get_fernet
@@ -105,7 +105,7 @@ def _retire_archive_keys(first: str) -> None:
 
 
 def _reset_indexes_with_other_keys(fingerprints: list[str]) -> None:
-    scans = Scan.objects.filter(is_archive=True).values_list("broker_id", "vhost", "queue", "sealed_key")
+    scans = Scan.objects.exclude(kind=ScanKind.PEEK).values_list("broker_id", "vhost", "queue", "sealed_key")
     reset_archive_indexes(scan[:3] for scan in scans if identify_key(bytes(scan[3])) not in fingerprints)
 
 

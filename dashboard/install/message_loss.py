@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from django.db.models import Count, QuerySet, Sum
 
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place, Reason
 from brokers.messages.store.segments import can_decrypt
 
 _MAX_LISTED = 20
@@ -48,7 +48,7 @@ def find_unreadable_segments(using: str) -> QuerySet[ArchiveSegment]:
 def count_losses(segments: QuerySet[ArchiveSegment]) -> list[MessageLoss]:
     """Count the messages in these segments by kind and queue."""
     rows = ArchivedMessage.objects.filter(segment__in=segments).values_list("broker__name", "vhost", "queue")
-    undo = segments.exclude(job_id=None).values_list("key__broker__name", "key__vhost", "key__queue")
+    undo = segments.filter(key__reason=Reason.UNDO).values_list("key__broker__name", "key__vhost", "key__queue")
     kinds = {
         "archived messages": sorted(rows.exclude(place=Place.COPY).annotate(Count("pk"))),
         "safety copies": sorted(rows.filter(place=Place.COPY).annotate(Count("pk"))),

@@ -4,8 +4,8 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
+from brokers.messages.index.upkeep import discard_scans
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.jobs.peek.job import discard_scans
 from brokers.messages.ledger.spec import DeleteSpec
 from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.store.contents import erase_messages

@@ -16,8 +16,7 @@ from brokers.findings.models import Occurrence
 from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.follow import safety
 from brokers.messages.follow.collecting import checks
-from brokers.messages.index.upkeep import ScanOutdatedError
-from brokers.messages.jobs.peek.job import discard_scans, refresh_scan
+from brokers.messages.index.upkeep import ScanOutdatedError, discard_scans, refresh_scan
 from brokers.messages.jobs.replay.follow_up import check_replay
 from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, Target
 from brokers.messages.models import FailureGroup, Scan, ScanBaseline

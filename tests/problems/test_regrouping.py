@@ -14,9 +14,8 @@ from brokers.messages.content.models import FailureMapping, JobGrouping
 from brokers.messages.index import group_rows
 from brokers.messages.index.index import load_summary
 from brokers.messages.index.selection import Selection, select_messages
-from brokers.messages.index.upkeep import ScanOutdatedError
+from brokers.messages.index.upkeep import ScanOutdatedError, discard_scans, refresh_scan
 from brokers.messages.jobs.archive.archiving import archive_messages
-from brokers.messages.jobs.peek.job import discard_scans, refresh_scan
 from brokers.messages.ledger.replay_job import start_replay
 from brokers.messages.ledger.spec import MessageSelection, ReplaySpec, Target
 from brokers.messages.models import FailureGroup, GroupState, Scan

@@ -10,7 +10,7 @@ from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.models import Occurrence
 from brokers.jobs.models import Job
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
-from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch
+from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch, Reason
 from brokers.messages.store.segments import write_segments
 from brokers.messages.store.storage import insert_messages
 from brokers.messages.store.undo_copies import KEPT_MS
@@ -138,7 +138,7 @@ def insert_stored_messages(now_ms: int) -> None:
         insert_messages(Broker.objects.get(pk=1), "/", name, messages, "")
     ArchivedMessage.objects.filter(acknowledged=False).update(acknowledged=True)
     job = Job.objects.filter(kind="replay").latest("pk")
-    write_segments(1, "/", get_queue_name(1), messages, job_id=job.pk, expires_ms=now_ms + KEPT_MS)
+    write_segments(1, "/", get_queue_name(1), Reason.UNDO, messages, job_id=job.pk, expires_ms=now_ms + KEPT_MS)
 
 
 def _insert_access(past: Past) -> None:

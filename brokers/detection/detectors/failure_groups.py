@@ -23,7 +23,7 @@ from brokers.messages.content.grouping import VERSION
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.index.group_rows import find_scanned_group
 from brokers.messages.index.store import get_usable_scans
-from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup
+from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup, ScanKind
 from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
 
 NEW_DAYS = 7
@@ -64,7 +64,7 @@ def _clear_outdated_states(scope: Q, now_ms: int) -> None:
     """A group stops being new or reopened after a while, or when its messages are gone for good."""
     place = {name: OuterRef(name) for name in ("broker", "vhost", "queue")}
     is_collected = Exists(get_collected_queues().filter(**place))
-    scans = get_usable_scans().filter(Q(is_archive=False) | Q(is_collected))
+    scans = get_usable_scans().filter(Q(kind=ScanKind.PEEK) | Q(is_collected))
     complete = scans.filter(**place, limit_reason="", scanned_ms__gte=OuterRef("state_ms"))
     remaining = ScanGroup.objects.filter(group=OuterRef("pk"), scan__in=get_usable_scans(), count__gt=0)
     moves = GroupEvent.Kind.REPLAYED, GroupEvent.Kind.ARCHIVED

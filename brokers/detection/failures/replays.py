@@ -9,11 +9,20 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.followed.collected import is_collected
 from brokers.messages.index.layout import load_manifest
 from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
-from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.messages.index.upkeep import refresh_scan
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.ledger.watch_state import MAX_WATCH_MS
-from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, GroupState, Place, Scan, ScanGroup
+from brokers.messages.models import (
+    ArchivedMessage,
+    FailureGroup,
+    GroupEvent,
+    GroupState,
+    Place,
+    Scan,
+    ScanGroup,
+    ScanKind,
+)
 from brokers.messages.sending.watch.replay_outcome import Outcome, get_replay_result
 
 logger = logging.getLogger(__name__)
@@ -48,10 +57,10 @@ def apply_latest_replay_result(scan: Scan) -> None:
 def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     """Return a replay's unresolved groups that have no messages left, unless their state changed after it started."""
     place = Q(broker_id=job.broker_id, vhost=spec.vhost, queue=spec.queue)
-    scans = get_usable_scans().filter(place, is_archive__in={False, spec.from_archive})
+    scans = get_usable_scans().filter(place, kind__in={ScanKind.PEEK, ScanKind.choose(is_archive=spec.from_archive)})
     if spec.from_archive and is_collected(job.broker_id or 0, spec.vhost, spec.queue):
         # Nothing updates a scan of the queue from before it was collected.
-        scans = scans.filter(is_archive=True)
+        scans = scans.filter(kind=ScanKind.ARCHIVE)
     if any(scan.limit_reason for scan in scans):
         return []  # A partial scan can't show that no messages are left.
     try:

@@ -27,6 +27,7 @@ from brokers.messages.index import store
 from brokers.messages.index.store import SCAN
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.models import ScanKind
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import decode_queue_detail
@@ -140,7 +141,7 @@ def _sync_queue_rows(broker: Broker, covered: set[_Key], *, is_complete: bool) -
 def _list_due_queues(broker: Broker, observed: dict[_Key, _Observation]) -> list[AutoScanQueue]:
     """Return the queues that are due for a scan, most urgent first."""
     now_ms = clock.now_ms()
-    scans = store.get_usable_scans().filter(broker=broker, is_archive=False, limit_reason="")
+    scans = store.get_usable_scans().filter(broker=broker, kind=ScanKind.PEEK, limit_reason="")
     scanned = set(scans.values_list("vhost", "queue"))
     # Warren's own replays and archiving change a queue, even if it ends up as long as before.
     reads = broker.objects_seen.filter(kind=Kind.QUEUE, last_read_ms__isnull=False)

@@ -1,20 +1,34 @@
-"""Records that an archive has changed, in the transaction that changes it."""
+"""Records that a scan's messages have changed, in the transaction that changes them."""
 
 from django.db.models import F, QuerySet
 
 from brokers.messages.cipher import create_sealed_key
-from brokers.messages.models import NEVER_MS, Scan
+from brokers.messages.models import NEVER_MS, Reason, Scan, ScanKind
 
 
-def get_archive_scans() -> QuerySet[Scan]:
-    """Return the archives' scans, including those that have no revision yet."""
-    return Scan.objects.filter(expires_ms=NEVER_MS)
+def get_queue_scans(broker_id: int, vhost: str, queue: str) -> QuerySet[Scan]:
+    """Return a queue's scans, including those that have no revision yet."""
+    return Scan.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, expires_ms__gt=0)
 
 
-def mark_archive_changed(broker_id: int, vhost: str, queue: str, *, is_append: bool = False, **_: object) -> None:
-    """Schedule an update. Unless messages were only appended, the update compares the whole scan with the archive."""
-    place = {"broker_id": broker_id, "vhost": vhost, "queue": queue}
+def request_update(scans: QuerySet[Scan], *, is_append: bool = False) -> int:
+    """Return how many scans there were. Unless messages were only appended, the update compares all rows."""
     changes = dict.fromkeys(["changes"] if is_append else ["changes", "unverified_change"], F("changes") + 1)
-    while not get_archive_scans().filter(**place).update(**changes):
-        scan = Scan(**place, is_archive=True, sealed_key=create_sealed_key(), expires_ms=NEVER_MS)
+    return scans.update(**changes)
+
+
+def mark_changed(broker_id: int, vhost: str, queue: str, kind: ScanKind, *, is_append: bool = False) -> None:
+    """Request an update of the scan of a queue's archive or copies, which is created if needed."""
+    while not request_update(get_queue_scans(broker_id, vhost, queue).filter(kind=kind), is_append=is_append):
+        scan = Scan(broker_id=broker_id, vhost=vhost, queue=queue, kind=kind, expires_ms=NEVER_MS)
+        scan.sealed_key = create_sealed_key()
         Scan.objects.bulk_create([scan], ignore_conflicts=True)
+
+
+def on_store_changed(
+    broker_id: int, vhost: str, queue: str, reason: Reason, *, is_append: bool = False, **_: object
+) -> None:
+    if reason == Reason.ARCHIVED:
+        mark_changed(broker_id, vhost, queue, ScanKind.ARCHIVE, is_append=is_append)
+    if reason != Reason.PEEKED and not is_append:
+        request_update(get_queue_scans(broker_id, vhost, queue).filter(kind=ScanKind.COPIES))

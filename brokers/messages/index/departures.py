@@ -1,6 +1,6 @@
-"""Finds the messages that have left an archive, and erases their searchable text.
+"""Marks the rows of messages that have left, and erases their searchable text.
 
-A message that was replayed or put back stays searchable for a day, so that a search can tell what happened to it.
+A removed message stays in the index for a day, so that a search can tell what happened to it.
 """
 
 from collections import Counter
@@ -8,22 +8,16 @@ from collections.abc import Collection
 from typing import Final
 
 import numpy as np
-from django.db.models import Count, F, QuerySet, Sum
+from django.db.models import F
 
 from brokers.core.clock import HOUR_MS
 from brokers.messages.index.editor import IndexEditor
-from brokers.messages.index.layout import Block, TextState
-from brokers.messages.index.records import Removal, RemovalKind, iter_spans
+from brokers.messages.index.layout import Block
+from brokers.messages.index.records import Removal, RemovalKind, TextState, iter_spans
 from brokers.messages.index.store import KEPT_MS
-from brokers.messages.models import EXPIRY, ArchivedMessage, FailureGroup, GroupEvent, Place
+from brokers.messages.models import EXPIRY, FailureGroup, GroupEvent
 
-_KINDS_BY_PLACE: Final[dict[str, RemovalKind]] = {
-    Place.REPLAYED: RemovalKind.REPLAYED,
-    Place.DISCARDED: RemovalKind.DELETED,
-    Place.PUT_BACK: RemovalKind.PUT_BACK,
-}
 _STILL_SEARCHABLE: Final = frozenset({RemovalKind.REPLAYED, RemovalKind.PUT_BACK})
-_IDS_PER_QUERY: Final = 900
 # Without a job, one user's removals within this time are one event in a group's history.
 _SAME_EVENT_MS: Final = 60_000
 
@@ -35,35 +29,34 @@ class Departures:
         # By group key.
         self._counts: Counter[tuple[str, Removal]] = Counter()
 
-    def compare_with_archive(self, stored: QuerySet[ArchivedMessage]) -> list[int]:
-        """Mark the messages that have left. Return the IDs that the blocks lack, such as restored safety copies."""
-        lacking: list[int] = []
-        after_id = 0
-        for block in self._editor.manifest.blocks:
-            covered = stored.filter(pk__gt=after_id, pk__lte=block.last_id)
-            after_id = block.last_id
-            found = covered.aggregate(count=Count("pk"), id_sum=Sum("pk", default=0))
-            if (found["count"], found["id_sum"]) == (block.count, block.id_sum):
-                continue
-            ids = np.fromiter(covered.values_list("pk", flat=True), np.int64)
-            records = self._editor.read_rows(block).records
-            is_remaining = records["removal"] == 0
-            lacking += np.setdiff1d(ids, records["origin"][is_remaining]).tolist()
-            left = np.flatnonzero(is_remaining & ~np.isin(records["origin"], ids)).tolist()
-            for start in range(0, len(left), _IDS_PER_QUERY):
-                self._mark_removed(block, left[start : start + _IDS_PER_QUERY])
-        return lacking
+    def mark_removed(self, block: Block, members: list[int], removal: Removal) -> None:
+        """Record that archived messages have left. A deleted one loses its text, as it has lost its content."""
+        editor = self._editor
+        rows = editor.edit_rows(block)
+        records = rows.records
+        rows.removals.append(removal)
+        records["removal"][members] = len(rows.removals)
+        block.first_removal_ms = block.first_removal_ms or removal.at_ms
+        if removal.kind not in _STILL_SEARCHABLE:
+            records["text"][members] = TextState.TO_ERASE
+            block.has_text_to_erase = True
+        event = (removal.kind, removal.job_id or removal.at_ms // _SAME_EVENT_MS, removal.by_whom)
+        first = self._removals.setdefault(event, removal)
+        for number, count in Counter(records["group"][members].tolist()).items():
+            editor.changed_groups.add(number)
+            editor.manifest.groups[number].count -= count
+            self._counts[editor.manifest.groups[number].key, first] += count
 
     def mark_for_erasure(self, digests: Collection[bytes]) -> None:
         """Select the removed messages with these digests for `erase_text`."""
-        for block in self._editor.manifest.blocks:
+        for block in self._editor.manifest.blocks if digests else ():
             if block.first_removal_ms is None:
                 continue
             rows = self._editor.read_rows(block).records[["digest", "removal", "text"]].tolist()
             erased = [
                 row
                 for row, (digest, removal, text) in enumerate(rows)
-                if removal and text == TextState.SEARCHABLE and digest in digests
+                if removal and text != TextState.ERASED and digest in digests
             ]
             if erased:
                 self._editor.edit_rows(block).records["text"][erased] = TextState.TO_ERASE
@@ -96,33 +89,6 @@ class Departures:
                 GroupEvent.objects.filter(pk=last.pk).update(count=F("count") + count)
             else:
                 group.events.create(**event, at_ms=removal.at_ms, count=count)
-
-    def _mark_removed(self, block: Block, left: list[int]) -> None:
-        editor = self._editor
-        rows = editor.edit_rows(block)
-        records = rows.records
-        ids = records["origin"][left].tolist()
-        stored = ArchivedMessage.objects.filter(pk__in=ids).values_list("pk", "place", "left_ms", "left_by", "job_id")
-        found = {row[0]: row[1:] for row in stored}
-        by_removal: dict[Removal, list[int]] = {}
-        for row, pk in zip(left, ids, strict=True):
-            place, at_ms, by_whom, job_id = found.get(pk, (Place.DISCARDED, None, None, None))
-            kind = _KINDS_BY_PLACE.get(place, RemovalKind.GONE)
-            job_id = job_id if kind is RemovalKind.REPLAYED else None
-            removal = Removal(kind, at_ms or editor.revision, by_whom or "", job_id)
-            removal = self._removals.setdefault((kind, job_id or removal.at_ms // _SAME_EVENT_MS, by_whom), removal)
-            by_removal.setdefault(removal, []).append(row)
-        for removal, members in by_removal.items():
-            rows.removals.append(removal)
-            records["removal"][members] = len(rows.removals)
-            block.first_removal_ms = block.first_removal_ms or removal.at_ms
-            if removal.kind not in _STILL_SEARCHABLE:
-                records["text"][members] = TextState.TO_ERASE
-                block.has_text_to_erase = True
-            for number, count in Counter(records["group"][members].tolist()).items():
-                editor.changed_groups.add(number)
-                editor.manifest.groups[number].count -= count
-                self._counts[editor.manifest.groups[number].key, removal] += count
 
     def _rewrite_block(self, block: Block, dropped_before_ms: int) -> None:
         editor = self._editor

@@ -1,34 +1,42 @@
-"""Builds the next version of a scan from a new read, reusing the messages that are already stored.
+"""Stores what a peek reads, and then applies it to the peek's scan. Only new messages are stored and analyzed."""
 
-Pages keep showing the previous version until `analysis` saves the draft.
-"""
-
-from typing import Any, Final
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import Final
 
 import msgspec
 import numpy as np
 from django.db.models import Sum
-from django.db.models.functions import Length
 from numpy.typing import NDArray
 
-from brokers.jobs.running_job import RunningJob
 from brokers.messages.index import store
-from brokers.messages.index.index import Mask, ScanIndex, load_index
-from brokers.messages.index.records import RECORD, Removal, RemovalKind
-from brokers.messages.index.removals import exclude_removed_messages_from_scan
-from brokers.messages.index.segments import (
-    SEGMENT_BYTES,
-    SEGMENT_MESSAGES,
-    SegmentWriter,
-    delete_unused_segments,
-    iter_messages,
+from brokers.messages.index.actions import close_removal_events
+from brokers.messages.index.copies import list_origins
+from brokers.messages.index.index import DigestMatcher, ScanIndex, load_index
+from brokers.messages.index.records import (
+    DIGEST,
+    FORGOTTEN,
+    LoadedMessage,
+    Removal,
+    RemovalKind,
+    TextState,
+    group_by_segment,
+    to_count_column,
+    to_origin,
+    to_position,
 )
-from brokers.messages.models import Scan, ScanChunk
+from brokers.messages.index.segments import MessageLoader, truncate_body
+from brokers.messages.index.update import Update
+from brokers.messages.models import Reason, Scan, ScanChunk
+from brokers.messages.store import segments
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 
-# Each rescan adds a segment. Small ones are merged once there are this many.
-_MAX_SMALL_SEGMENTS: Final = 16
-# How many earlier scan IDs still work in actions.
+# How many reads' scan IDs still work in actions.
 _MAX_READS: Final = 3000
+# Up to this many new messages and bytes get their text together with their groups.
+SMALL_READ: Final = 1000
+_SMALL_READ_BYTES: Final = 8 << 20
+_FOUND: Final = np.dtype([("origin", "<i8"), ("digest", DIGEST), ("size", "<u4"), ("delivery_count", "<i4")])
 
 
 class Read(msgspec.Struct, frozen=True):
@@ -43,103 +51,157 @@ class Read(msgspec.Struct, frozen=True):
 
 
 class Draft(msgspec.Struct):
-    """An index that awaits analysis. `read` is None if only the masking rules or schemas have changed."""
+    """A read that is stored, but not yet indexed. `packed` has one record per message, in queue order."""
 
-    index: ScanIndex
-    read: Read | None = None
+    read: Read
+    packed: bytes
 
-
-def get_next_revision(scan: Scan, running: RunningJob) -> int:
-    """Return the next scan ID. Job IDs are unique across scans."""
-    return max(running.job.pk, store.get_scan_id(scan) + 1 if scan.is_ready else 1)
+    @property
+    def found(self) -> NDArray[np.void]:
+        return np.frombuffer(self.packed, _FOUND)
 
 
 class DraftBuilder:
-    """Collects a read. Pass each message to `keep` if it is in `index`, and to `add` otherwise."""
+    """Collects a read. The scan must reflect Warren's actions first."""
 
-    def __init__(self, scan: Scan, running: RunningJob) -> None:
-        self._scan, self._revision = scan, get_next_revision(scan, running)
-        self.index = self._load_index()
-        self._writer = SegmentWriter(scan)
-        # Not when the draft is saved, because an export may still be reading them.
-        delete_unused_segments(scan, self.index.segments)
-        chunks = scan.chunks.filter(kind=ScanChunk.Kind.MESSAGES)
-        size: int = chunks.aggregate(size=Sum(Length("sealed"), default=0))["size"]
-        self._reused_bytes = size * int(self.index.remaining_mask.sum()) // max(1, len(self.index))
-        self._positions = np.zeros(len(self.index), np.uint32)
-        self._origins = self.index.records["origin"].copy()
-        self._added = bytearray()
-        self._record = np.zeros(1, RECORD)
-        self._record["added"] = self._revision
+    def __init__(self, scan: Scan) -> None:
+        self.count = 0
+        self._scan = scan
+        index = load_index(scan)
+        # Not when the rows are dropped, because an export may still be reading them.
+        erase_unindexed_messages(scan, index)
+        self._origins = index.records["origin"]
+        # A message that a consumer held during the last read was missing only for a while.
+        was_gone = index.build_mask_for_removals(lambda one: one.kind is RemovalKind.GONE and one != FORGOTTEN)
+        was_gone &= index.records["text"] != TextState.ERASED
+        self._matchers = [DigestMatcher(index, index.remaining_mask), DigestMatcher(index, was_gone)]
+        size = store.get_peeked_segments(scan.pk).aggregate(size=Sum("stored_bytes", default=0))["size"]
+        self._stored_bytes: int = size * int(index.remaining_mask.sum()) // max(1, len(index))
+        self._packed = bytearray()
+        # The messages since the last flush. The origin of a new one is -1, and its content is in `_new`.
+        self._found: list[tuple[int, bytes, int, int]] = []
+        self._new: list[RawMessage] = []
+        self._new_bytes = 0
 
-    @property
-    def stored_bytes(self) -> int:
-        return self._reused_bytes + self._writer.stored_bytes
+    def add(self, raw: RawMessage, digest: bytes, delivery_count: int | None) -> bool:
+        """Return False if the message is new, and the peek has no space for it."""
+        row = next((row for matcher in self._matchers if (row := matcher.claim(digest)) is not None), None)
+        if row is None and self._stored_bytes >= store.MAX_SCAN_BYTES:
+            return False
+        self.count += 1
+        origin = -1 if row is None else int(self._origins[row])
+        self._found.append((origin, digest, len(raw.body), to_count_column(delivery_count)))
+        if row is None:
+            self._new.append(truncate_body(raw))
+            self._new_bytes += len(raw.properties) + len(raw.body)
+        is_full = len(self._new) == segments.SEGMENT_MESSAGES or self._new_bytes >= segments.SEGMENT_BYTES
+        if is_full or len(self._found) >= 100 * segments.SEGMENT_MESSAGES:
+            self._flush()
+        return True
 
-    def keep(self, row: int, position: int, delivery_count: int | None) -> None:
-        self._positions[row] = position
-        if delivery_count is not None:
-            self._origins[row] = delivery_count
+    def save(self, read: Read) -> None:
+        self._flush()
+        sealed = store.encrypt_value(self._scan, Draft(read, bytes(self._packed)))
+        ScanChunk.objects.create(scan=self._scan, kind=ScanChunk.Kind.DRAFT, first=1, sealed=sealed)
 
-    def add(self, message: store.StoredMessage) -> None:
-        record = self._record[0]
-        record["digest"], record["size"] = bytes.fromhex(message.digest), message.size
-        record["position"], record["origin"] = message.position, -1
-        self._added += self._record.tobytes()
-        self._writer.add(message)
+    def _flush(self) -> None:
+        found = np.array(self._found, _FOUND)
+        if self._new:
+            found["origin"][found["origin"] < 0] = list(map(to_origin, self._store_new_messages()))
+        self._packed += found.tobytes()
+        self._found = []
+        self._new = []
+        self._new_bytes = 0
 
-    def build(self, read: Read) -> Draft:
-        # A replay may have ended while the read was waiting for the queue.
-        index = self.index = self._load_index()
-        records, is_found = index.records, self._positions > 0
-        records["position"][is_found], records["origin"] = self._positions[is_found], self._origins
-        records["added"][is_found & ~index.remaining_mask] = self._revision
-        records["removal"][is_found] = 0
-        # A partial read says nothing about the messages that it didn't reach, so they are forgotten.
-        index.removals.append(Removal(RemovalKind.GONE, 0 if read.limit_reason else read.scanned_ms))
-        records["removal"][~is_found & index.remaining_mask] = len(index.removals)
-        removed_ms = np.array([read.scanned_ms, *(removal.at_ms for removal in index.removals)])
-        is_kept = (removed_ms > read.scanned_ms - store.KEPT_MS)[records["removal"]]
-        is_kept[np.flatnonzero(is_kept & ~is_found)[: -store.MAX_MESSAGES]] = False
-        self._rewrite_segments(is_kept)
-        index.removals = [index.removals[number - 1] for number in renumber(index.records["removal"], 0)[1:]]
-        index.revision = self._revision
-        index.reads = dict([*index.reads.items(), (self._revision, read.scanned_ms)][-_MAX_READS:])
-        return Draft(index, read)
-
-    def _load_index(self) -> ScanIndex:
-        if not self._scan.is_ready:
-            return ScanIndex()
-        exclude_removed_messages_from_scan(self._scan)
-        return load_index(self._scan)
-
-    def _rewrite_segments(self, is_kept: Mask) -> None:
-        """Add the new segments, merge small ones, and drop the messages that are not kept."""
-        index, records = self.index, self.index.records
-        small = {
-            segment.number
-            for segment, rows in index.list_segments()
-            if segment.count < SEGMENT_MESSAGES / 5 and records["size"][rows].sum() < SEGMENT_BYTES / 5
-        }
-        merged = small if len(small) >= _MAX_SMALL_SEGMENTS else set()
-        is_moved, packed, segments = is_kept.copy(), bytearray(), []
-        for segment, rows in index.list_segments():
-            if segment.number not in merged and is_kept[rows].all():
-                is_moved[rows] = False
-                packed += records[rows].tobytes()
-                segments.append(segment)
-        for message in iter_messages(self._scan, index, np.flatnonzero(is_moved)):
-            self._writer.add(message)
-        self._writer.flush()
-        packed += self._added
-        packed += records[is_moved].tobytes()
-        self._added.clear()
-        index.packed, index.segments = packed, segments + self._writer.segments
+    def _store_new_messages(self) -> list[segments.Position]:
+        """A followed queue adds a few messages with each read, so those go into the last segment."""
+        scan = self._scan
+        if len(self._new) < segments.SEGMENT_MESSAGES:
+            last = store.get_peeked_segments(scan.pk).filter(job_id=None).order_by("pk").values_list("pk").last()
+            if last and (positions := segments.extend_segment(last[0], self._new)):
+                return positions
+        written = segments.write_segments(*scan.place, Reason.PEEKED, self._new, scan_id=scan.pk)
+        self._stored_bytes += sum(segment.stored_bytes for segment in written)
+        return segments.list_positions(written)
 
 
-def renumber(column: NDArray[Any], *always: int) -> list[int]:
-    """Replace a column's numbers with consecutive ones, and return the old numbers in order."""
-    used = np.union1d(column, np.array(always, column.dtype))
-    column[:] = used.searchsorted(column)
-    numbers: list[int] = used.tolist()
-    return numbers
+def erase_unindexed_messages(scan: Scan, index: ScanIndex) -> None:
+    """Erase the peeked messages of dropped rows and of failed reads. No read may be running."""
+    indexed = group_by_segment(index.records["origin"][index.records["text"] != TextState.ERASED])
+    stored = store.get_peeked_segments(scan.pk)
+    for pk, count in list(stored.values_list("pk", "count")):
+        if pk not in indexed:
+            segments.delete_segments(stored.filter(pk=pk))
+        elif count > len(indexed[pk]):
+            segments.erase_positions(map(to_position, set(list_origins(pk)) - set(indexed[pk].tolist())))
+
+
+def apply_draft(scan: Scan, draft: Draft, report_progress: Callable[[int, int], None]) -> None:
+    """Commit a read with its groups. The text of many new messages stays pending. Raises ScanUnavailableError."""
+    update = Update(scan)
+    manifest = update.editor.manifest
+    read = draft.read
+    index = load_index(scan)
+    growth = _update_known_rows(update, index, draft)
+    places = np.flatnonzero(~np.isin(draft.found["origin"], index.records["origin"]))
+    places = places[np.argsort(draft.found["origin"][places])]
+    messages = _iter_new_messages(scan, draft, places, report_progress)
+    is_small = len(places) <= SMALL_READ and draft.found["size"][places].sum() <= _SMALL_READ_BYTES
+    update.add_all_messages(messages, with_text=bool(is_small))
+    growth += update.analyzer.added
+    # After a partial read, a message that is found for the first time may be old.
+    is_comparable = scan.revision and not scan.limit_reason
+    for number, group in manifest.groups.items():
+        group.growth = {read.scanned_ms: growth[number]} if is_comparable else {}
+    manifest.reads = dict([*manifest.reads.items(), (update.editor.revision, read.scanned_ms)][-_MAX_READS:])
+    before = dict(scan.groups.values_list("number", "count"))
+    changes = msgspec.structs.asdict(read) | {"previous_ms": scan.scanned_ms, "removals_state": ""}
+    with update.committing(is_read=True, expires_ms=read.scanned_ms + store.KEPT_MS, **changes):
+        scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).delete()
+        close_removal_events(scan, read.scanned_ms)
+        grown = [
+            number
+            for number, group in manifest.groups.items()
+            if any(group.growth.values()) or group.count > before.get(number, 0)
+        ]
+        scan.groups.filter(number__in=grown).update(found_ms=read.scanned_ms)
+        scan.groups.filter(found_ms=None).update(found_ms=scan.previous_ms)
+
+
+def _update_known_rows(update: Update, index: ScanIndex, draft: Draft) -> Counter[int]:
+    """Apply the read to the rows that the scan already has. Return how many came back, by group number."""
+    records = index.records.copy()
+    found = draft.found
+    read = draft.read
+    _, rows, places = np.intersect1d(records["origin"], found["origin"], return_indices=True)
+    returned = rows[records["removal"][rows] > 0]
+    # A partial read says nothing about the messages that it didn't reach, so they are forgotten.
+    removals = [
+        *index.removals,
+        FORGOTTEN,
+        FORGOTTEN if read.limit_reason else Removal(RemovalKind.GONE, read.scanned_ms),
+    ]
+    records["removal"][index.remaining_mask & (records["stored_ms"] <= read.scanned_ms)] = len(removals)
+    records["removal"][rows] = 0
+    records["removal"][np.flatnonzero(records["removal"])[: -store.MAX_MESSAGES]] = len(removals) - 1
+    records["position"][rows] = places + 1
+    records["delivery_count"][rows] = found["delivery_count"][places]
+    records["added"][returned] = update.editor.revision
+    update.replace_rows(index, records, removals)
+    return Counter(records["group"][returned].tolist())
+
+
+def _iter_new_messages(
+    scan: Scan, draft: Draft, places: NDArray[np.intp], report_progress: Callable[[int, int], None]
+) -> Iterator[LoadedMessage]:
+    loader = MessageLoader(scan)
+    for start in range(0, len(places), segments.SEGMENT_MESSAGES):
+        report_progress(start, len(places))
+        batch = places[start : start + segments.SEGMENT_MESSAGES]
+        found = draft.found[batch]
+        contents = loader.iter_contents(found["origin"].tolist())
+        for place, (origin, digest, size, count), raw in zip(batch.tolist(), found.tolist(), contents, strict=True):
+            if raw is None:
+                raise store.ScanUnavailableError
+            deliveries = None if count < 0 else count
+            yield LoadedMessage(origin, raw, size, digest, draft.read.scanned_ms, deliveries, None, place + 1)

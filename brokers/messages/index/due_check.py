@@ -1,3 +1,3 @@
-"""Finds the archives that have changed since they were indexed."""
+"""Finds the scans whose messages have changed since they were indexed."""
 
-CHANGED_ARCHIVES = "SELECT 1 FROM letters_scan WHERE changes > indexed_changes AND expires_ms > 0"
+CHANGED_SCANS = "SELECT 1 FROM letters_scan WHERE changes > indexed_changes AND expires_ms > 0"

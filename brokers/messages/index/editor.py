@@ -1,4 +1,4 @@
-"""Builds the next revision of an archive's scan in memory, and commits it unless another process was faster."""
+"""Builds the next revision of a scan in memory, and commits it unless another process was faster."""
 
 from collections.abc import Collection, Iterator
 from typing import Any, Final
@@ -11,12 +11,10 @@ from numpy.typing import NDArray
 
 from brokers.core import clock
 from brokers.messages.index import store
-from brokers.messages.index.changes import get_archive_scans
-from brokers.messages.index.draft import renumber
 from brokers.messages.index.fields import collect_block_columns
 from brokers.messages.index.index import MAX_NAMES
-from brokers.messages.index.layout import Block, BlockRows, Tally, TextState, load_manifest
-from brokers.messages.index.records import Segment, iter_spans
+from brokers.messages.index.layout import Block, BlockRows, Tally, load_manifest
+from brokers.messages.index.records import Segment, TextState, iter_spans, renumber
 from brokers.messages.index.values import SegmentText
 from brokers.messages.models import Scan, ScanChunk
 
@@ -24,6 +22,7 @@ from brokers.messages.models import Scan, ScanChunk
 REPLACED_KEPT_MS: Final = 60_000
 _TIME_POINTS: Final = 96
 Kind = ScanChunk.Kind
+_NUMBERED: Final = [kind for kind in Kind if kind is not Kind.DRAFT]
 
 
 class IndexEditor:
@@ -36,6 +35,8 @@ class IndexEditor:
         # The numbers of the groups whose messages have changed, and of those that have lost text.
         self.changed_groups: set[int] = set()
         self.erased_groups: set[int] = set()
+        # Set by `finish_blocks`.
+        self.unused_groups: set[int] = set()
         self._stored_numbers = self._list_used_numbers()
         self._last_number = scan.manifest
         self._rows: dict[Block, BlockRows] = {}
@@ -74,7 +75,7 @@ class IndexEditor:
         rows = self.edit_rows(block)
         rows.field_names = list(dict.fromkeys([*rows.field_names, *filter(str.isprintable, text.columns)]))[:MAX_NAMES]
         block.fields_number = 0
-        return Segment(number, len(text.texts), is_analyzed=True)
+        return Segment(number, len(text.texts))
 
     def iter_tallies(self, groups: Collection[int]) -> Iterator[tuple[int, Tally]]:
         """Yield these groups' tallies from all blocks. Call `finish_blocks` first."""
@@ -98,6 +99,10 @@ class IndexEditor:
                 columns = collect_block_columns(self.read_rows(block).records["group"], segments)
                 block.fields_number = self._allocate_number()
                 self._add_chunk(Kind.FIELDS, block.fields_number, columns)
+        used = set[int]().union(*(block.group_numbers for block in blocks))
+        self.unused_groups = self.manifest.groups.keys() - used
+        for number in self.unused_groups:
+            del self.manifest.groups[number]
         for number in self._texts.keys() & self._list_used_numbers():
             self._chunks += self._texts[number].build_chunks(self.scan, number)
 
@@ -113,13 +118,15 @@ class IndexEditor:
         number = self._allocate_number()
         self._add_chunk(Kind.INDEX, number, manifest)
         size = F("stored_bytes") + sum(len(chunk.sealed) for chunk in self._chunks)
-        current = get_archive_scans().filter(pk=self.scan.pk, revision=self.scan.revision)
-        if not current.update(
-            revision=self.revision, scanned_ms=self.revision, manifest=number, stored_bytes=size, **changes
-        ):
-            raise store.ScanUnavailableError
+        pending = sum(block.pending for block in manifest.blocks)
+        self.update_scan(revision=self.revision, manifest=number, stored_bytes=size, pending=pending, **changes)
         ScanChunk.objects.bulk_create(self._chunks, 50)
         self._delete_chunks(unneeded)
+
+    def update_scan(self, **changes: Any) -> None:
+        """Change the scan's row, unless another process has committed a revision or is deleting the scan."""
+        if not Scan.objects.filter(pk=self.scan.pk, revision=self.scan.revision, expires_ms__gt=0).update(**changes):
+            raise store.ScanUnavailableError
 
     def delete_replaced_chunks(self, kept_ms: int) -> None:
         self._delete_chunks(self._list_replaced_numbers(kept_ms))
@@ -129,7 +136,7 @@ class IndexEditor:
 
     def _delete_chunks(self, numbers: list[int]) -> None:
         for start in range(0, len(numbers), 50):
-            chunks = self.scan.chunks.filter(kind__in=Kind.values, first__in=numbers[start : start + 50])
+            chunks = self.scan.chunks.filter(kind__in=_NUMBERED, first__in=numbers[start : start + 50])
             size = chunks.aggregate(size=Sum(Length("sealed")))["size"]
             if size and chunks.delete()[0]:
                 Scan.objects.filter(pk=self.scan.pk).update(stored_bytes=F("stored_bytes") - size)
@@ -146,9 +153,11 @@ class IndexEditor:
         block.group_numbers = set(records["group"].tolist())
         block.first_removal_ms = min((removal.at_ms for removal in rows.removals), default=None)
         block.has_text_to_erase = bool((records["text"] == TextState.TO_ERASE).any())
+        block.pending = int(np.count_nonzero(records["text"] == TextState.PENDING))
+        remaining = np.flatnonzero(is_remaining)
+        groups = records["group"][remaining]
         self._tallies[block.number] = {
-            group: _build_tally(records.compress(is_remaining & (records["group"] == group)), rows.tokens)
-            for group in set(records["group"][is_remaining].tolist())
+            group: _build_tally(records.take(remaining[groups == group]), rows.tokens) for group in set(groups.tolist())
         }
         self._add_chunk(Kind.BLOCK, block.number, rows)
         self._add_chunk(Kind.TALLY, block.number, self._tallies[block.number])

@@ -47,7 +47,7 @@ class ScanExport:
         if not reader.has_masking_rules:
             return False
         # The search text is masked, and covers all but the largest messages.
-        candidates = self.index.records["is_cut"].astype(bool)
+        candidates = self.index.records["is_cut"] | self.index.pending_mask
         for rows, texts in iter_texts(self.scan, self.index, self._exported):
             candidates[rows] |= [MASK in text for text in texts]
         messages = iter_messages(self.scan, self.index, self.index.list_rows(candidates & self._exported))

@@ -14,14 +14,14 @@ from brokers.messages.content.reading import MASK, Content, ContentReader
 from brokers.messages.content.replay_headers import decode_count, read_replay_id
 from brokers.messages.index.index import GroupSummary, Route
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
-from brokers.rabbitmq.amqp.properties import get_raw_headers, split_properties
+from brokers.rabbitmq.amqp.properties import get_raw_headers, get_text_property, split_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import ORIGIN_HEADERS, REPLAYS, Origin
 from brokers.rabbitmq.libraries.base import build_queue_origin
 from brokers.rabbitmq.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
 
 # Increase this when the analysis changes, so that stored scans are analyzed again.
-_FORMAT: Final = 2
+_FORMAT: Final = 3
 MAX_SEARCHED_BODY: Final = 256 << 10
 _MAX_VALUES: Final = 2000
 MAX_VALUE_TEXT: Final = 500
@@ -77,6 +77,30 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
     return _extract_batch(reader, [message])[0]
 
 
+def extract_group_entry(reader: ContentReader, message: RawMessage) -> IndexEntry:
+    """Return an entry without fields or text. That avoids masking, so the routing key is hidden if it may need it."""
+    content = reader.read(message)
+    route = _build_route(content.unmasked_origin, content.unmasked_source_queue, message)
+    if route and reader.has_masking_rules:
+        route = msgspec.structs.replace(route, masked_key=MASK.encode())
+    return IndexEntry(
+        group_key=content.group_key,
+        failed_s=read_failure_time(message.properties, message.body),
+        route=route,
+        replay_token=read_replay_id(message.properties),
+        replays=_read_replay_count(message.properties),
+        fields={},
+        search_text="",
+        is_cut=False,
+        content_hash=_hash_content(message),
+    )
+
+
+def read_error_kind(content: Content) -> str:
+    """Return the exception's type, or else the first word of its message."""
+    return content.failure_group.exception or "".join(content.failure_details.message.split()[:1])
+
+
 def iter_index_entries(reader: ContentReader, messages: Sequence[RawMessage]) -> Iterator[IndexEntry]:
     for start in range(0, len(messages), _BATCH):
         yield from _extract_batch(reader, messages[start : start + _BATCH])
@@ -96,7 +120,6 @@ def _extract_batch(reader: ContentReader, messages: Sequence[RawMessage]) -> lis
     entries = []
     for at, message in enumerate(messages):
         fields = metadata[at] | _join_repeated_fields(bodies[at])
-        identity = fields.get("property.message_id", "").encode() + message.body
         entry = IndexEntry(
             group_key=keys[at],
             failed_s=times[at],
@@ -106,18 +129,26 @@ def _extract_batch(reader: ContentReader, messages: Sequence[RawMessage]) -> lis
             fields={name: value for name, value in fields.items() if value},
             search_text=texts[at],
             is_cut=len(bodies[at]) > _MAX_VALUES or sizes[at] > MAX_SEARCHED_BODY,
-            content_hash=int.from_bytes(blake2b(identity, digest_size=8).digest()),
+            content_hash=_hash_content(message),
         )
         entries.append(entry)
     return entries
 
 
+def _hash_content(message: RawMessage) -> int:
+    try:
+        message_id = get_text_property(message.properties, "message_id") or b""
+    except CodecError:
+        message_id = b""
+    return int.from_bytes(blake2b(message_id + message.body, digest_size=8).digest())
+
+
 def _build_routes(content: Content) -> tuple[Route | None, Route | None]:
     """Return the real route and the masked one."""
-    route = _build_route(content.unmasked_origin, content.unmasked_source_queue, content)
+    route = _build_route(content.unmasked_origin, content.unmasked_source_queue, content.masked_message)
     shown = route
     if content.masked_value_count:
-        shown = _build_route(content.origin, content.unmasked_source_queue, content)
+        shown = _build_route(content.origin, content.unmasked_source_queue, content.masked_message)
     if route is not None and route != shown:
         masked_key = shown.routing_key if shown else MASK.encode()
         route = Route(route.exchange, route.routing_key, route.queue, masked_key, route.has_exchange)
@@ -225,8 +256,8 @@ def is_short_text(text: str) -> bool:
     return len(text) <= _MAX_KEY_FIELD_TEXT and text.isprintable()
 
 
-def _build_route(origin: Origin | None, queue: str, content: Content) -> Route | None:
-    origin = origin or build_queue_origin(queue, content.masked_message.routing_key)
+def _build_route(origin: Origin | None, queue: str, message: RawMessage) -> Route | None:
+    origin = origin or build_queue_origin(queue, message.routing_key)
     return Route(origin.exchange, origin.routing_key, queue, None, origin.has_exchange) if origin else None
 
 

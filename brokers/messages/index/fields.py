@@ -4,7 +4,6 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from itertools import islice, repeat
 from typing import Any, Final
 
@@ -13,17 +12,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.messages.index.extract import is_key_field, is_short_text
-from brokers.messages.index.index import MAX_NAMES, Mask, ScanIndex
+from brokers.messages.index.index import Mask
 from brokers.messages.index.layout import BlockRows, load_manifest
 from brokers.messages.index.records import iter_spans
-from brokers.messages.index.store import ScanUnavailableError, iter_chunks, read_chunk
-from brokers.messages.index.values import Fields, decode_column
+from brokers.messages.index.store import iter_chunks, read_chunk
 from brokers.messages.models import Scan, ScanChunk
 
 MAX_FIELDS: Final = 300
 # A message's code is one byte: no value, one of the field's most common values, or any other value.
 _ABSENT, _OTHER, _MAX_VALUES = 0, 255, 254
-_MAX_CANDIDATES: Final = 500
 # The most bytes in all columns together, which limits the fields of a very large scan.
 _MAX_CODES: Final = 32 << 20
 _SHOWN_VALUES: Final = 3
@@ -68,53 +65,6 @@ class FieldSummary:
     score: float
 
 
-class FieldCollector:
-    """Builds the columns with bounded memory. Pass every segment to `learn`, and then to `encode`."""
-
-    def __init__(self, index: ScanIndex) -> None:
-        self._size = len(index)
-        self._is_example = _find_examples(index.records["group"])
-        self._names: Counter[str] = Counter()
-        self._counts: dict[str, Counter[str]] = {}
-        self._examples: dict[str, set[str]] = {}
-
-    @property
-    def names(self) -> list[str]:
-        """The names of the most common fields."""
-        return sorted(name for name, _ in self._names.most_common(MAX_NAMES) if name.isprintable())
-
-    @cached_property
-    def columns(self) -> list[Column]:
-        """A column for each field in which at least two messages have the same value."""
-        common = {
-            name: [value for value, count in self._counts[name].most_common(_MAX_VALUES) if count > 1]
-            for name in sorted(self._counts, key=lambda name: -self._names[name])
-        }
-        names = [name for name, values in common.items() if values][: _MAX_CODES // max(1, self._size)]
-        return [Column(name, common[name], bytearray(self._size)) for name in names]
-
-    def learn(self, rows: slice, fields: Fields) -> None:
-        examples = np.flatnonzero(self._is_example[rows]).tolist()
-        for name in fields:
-            column = decode_column(fields, name)
-            self._names[name] += len(column)
-            if name in self._counts or (len(self._counts) < MAX_FIELDS and is_key_field(name)):
-                counts, kept = self._counts.setdefault(name, Counter()), self._examples.setdefault(name, set())
-                counts.update(filter(is_short_text, column.values()))
-                kept.update(column[offset] for offset in examples if offset in column)
-                if len(counts) > 3 * _MAX_CANDIDATES + len(kept):
-                    common = dict(counts.most_common(_MAX_CANDIDATES))
-                    self._counts[name] = Counter(common | {value: counts[value] for value in kept})
-        if len(self._names) > 10 * MAX_NAMES:
-            self._names = Counter(dict(self._names.most_common(MAX_NAMES)))
-
-    def encode(self, rows: slice, fields: Fields) -> None:
-        for column in self.columns:
-            codes = {value: code for code, value in enumerate(column.values, 1)}
-            for offset, value in decode_column(fields, column.name).items():
-                column.codes[rows.start + offset] = codes.get(value, _OTHER)
-
-
 def _find_examples(groups: NDArray[Any]) -> Mask:
     """A value that dominates a small group can be rare overall, so each group's first and last values are kept."""
     is_example = np.zeros(len(groups), np.bool_)
@@ -126,7 +76,7 @@ def _find_examples(groups: NDArray[Any]) -> Mask:
 def collect_block_columns(
     groups: NDArray[Any], segments: Sequence[tuple[slice, Mapping[str, dict[int, str]]]]
 ) -> list[Column]:
-    """Build the columns for one block of an archive's scan. A value that is unique here may repeat in other blocks."""
+    """Build the columns for one block. A value that is unique here may repeat in other blocks."""
     names: Counter[str] = Counter()
     for _, fields in segments:
         names.update({name: len(column) for name, column in fields.items()})
@@ -163,7 +113,8 @@ def _iter_block_columns(scan: Scan) -> Iterator[tuple[int, list[Column]]]:
         yield size, collect_block_columns(groups, segments)
 
 
-def _join_block_columns(scan: Scan) -> list[Column]:
+def load_columns(scan: Scan) -> list[Column]:
+    """Load the common field values of a scan's messages. Raises ScanUnavailableError."""
     parts: dict[str, list[tuple[int, Column]]] = {}
     total = 0
     for size, columns in _iter_block_columns(scan):
@@ -186,16 +137,6 @@ def _join_column(name: str, parts: Sequence[tuple[int, Column]], size: int) -> C
         table = bytes([_ABSENT, *map(codes.get, part.values, repeat(_OTHER))]).ljust(256, bytes([_OTHER]))
         column.codes[start : start + len(part.codes)] = part.codes.translate(table)
     return column
-
-
-def load_columns(scan: Scan) -> list[Column]:
-    """Load the common field values of a scan's messages. Raises ScanUnavailableError."""
-    if scan.is_archive:
-        return _join_block_columns(scan)
-    revision, columns = read_chunk(scan, ScanChunk.Kind.FIELDS, tuple[int, list[Column]])
-    if revision != scan.revision:
-        raise ScanUnavailableError
-    return columns
 
 
 def summarize_fields(columns: Iterable[Column], inside: Mask, outside: Mask) -> list[FieldSummary]:

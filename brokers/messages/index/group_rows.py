@@ -1,24 +1,17 @@
 """Saves and finds a scan's failure groups and their counts."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Final
 
-import msgspec
-import numpy as np
 from django.db.models.fields.json import KT
 
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.jobs.models import Job
 from brokers.messages.content.grouping import VERSION
-from brokers.messages.content.reading import ContentReader
 from brokers.messages.followed.collected import is_collected
-from brokers.messages.index import store
-from brokers.messages.index.extract import summarize_group
-from brokers.messages.index.index import GroupSummary, ScanIndex, load_summary
-from brokers.messages.index.segments import iter_messages
+from brokers.messages.index.index import GroupSummary, load_summary
 from brokers.messages.index.store import get_usable_scans
-from brokers.messages.index.variants import count_variants, find_shared_text
 from brokers.messages.ledger import dead_lettered_again
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import REPLAY
@@ -32,56 +25,6 @@ OTHER_SUMMARY: Final = GroupSummary(
 )
 REMOVED_SUMMARY: Final = GroupSummary("Removed messages", "Removed messages")
 TREND_POINTS: Final = 48
-COUNTED_FIELDS: Final = ("count", "came_back", "first_failure_s", "last_failure_s", "trend", "sealed")
-
-
-def build_scan_groups(scan: Scan, index: ScanIndex, reader: ContentReader) -> list[ScanGroup]:
-    """Return an unsaved row for each group that has messages, described by its latest failure."""
-    rows = index.list_rows(index.remaining_mask)
-    rows = rows[np.argsort(index.records["failed_s"][rows], kind="stable")][::-1]
-    numbers, latest = np.unique(index.records["group"][rows], return_index=True)
-    groups = []
-    for number, message in zip(numbers.tolist(), iter_messages(scan, index, rows[latest]), strict=True):
-        summary = OTHER_SUMMARY if index.group_keys[number] == OTHER else summarize_group(reader.read(message.raw))
-        groups.append(ScanGroup(scan=scan, number=number, sealed=store.encrypt_value(scan, summary)))
-    update_group_counts(scan, index, groups)
-    return groups
-
-
-def update_group_counts(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup]) -> None:
-    """Recompute the `COUNTED_FIELDS` of a scan's groups. The caller must save them."""
-    left, came_back, numbers = index.remaining_mask, index.repeated_failures_mask, index.records["group"].copy()
-    first_s, last_s = index.get_failure_time_range(left)
-    for group in groups:
-        mask = left & (numbers == group.number)
-        times, variants = index.get_failure_times(mask), count_variants(index, mask)
-        group.count, group.came_back = int(mask.sum()), int((mask & came_back).sum())
-        group.first_failure_s, group.last_failure_s, group.trend = None, None, []
-        if len(times) and first_s and last_s:
-            group.first_failure_s, group.last_failure_s = int(times.min()), int(times.max())
-            group.trend = np.histogram(times, TREND_POINTS, (first_s, last_s + 1))[0].tolist()
-        summary = load_summary(scan, group)
-        shared = "" if index.group_keys[group.number] == OTHER else find_shared_text(one.text for one in variants)
-        summary = msgspec.structs.replace(
-            summary, variants=len(variants), shared_text=shared or summary.shared_text or summary.message
-        )
-        group.sealed = store.encrypt_value(scan, summary)
-
-
-def save_scan_groups(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup], growth: Mapping[str, int]) -> None:
-    """Replace a scan's groups. `growth` counts the new messages by group key."""
-    by_key = {index.group_keys[scanned.number]: scanned for scanned in groups}
-    link_failure_groups(scan, by_key)
-    previous = {one.group_id: one for one in scan.groups.only("scan", "group", "count", "found_ms")}
-    for key, scanned in by_key.items():
-        scanned.growth = growth.get(key, 0)
-        before = previous.get(scanned.group_id)
-        if before is None or scanned.growth or scanned.count > before.count:
-            scanned.found_ms = scan.scanned_ms
-        else:
-            scanned.found_ms = before.found_ms or scan.previous_ms
-    scan.groups.all().delete()
-    ScanGroup.objects.bulk_create(groups, 100)
 
 
 def remove_message_text(summary: GroupSummary) -> GroupSummary:
@@ -109,19 +52,6 @@ def link_failure_groups(scan: Scan, groups: Mapping[str, ScanGroup]) -> None:
         scanned.group = group
 
 
-def record_repeated_failures(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup]) -> None:
-    """Count the messages that failed again after a replay, and save the counts."""
-    returned = index.records[index.repeated_failures_mask & index.remaining_mask]
-    group_ids = {scanned.number: scanned.group_id for scanned in groups}
-    returns: dict[str, dict[int, tuple[int, int]]] = {}
-    for token, number, failed_s in returned[["token", "group", "failed_s"]].tolist():
-        by_group = returns.setdefault(index.tokens[token], {})
-        count, last_s = by_group.get(group_ids[number], (0, 0))
-        by_group[group_ids[number]] = count + 1, max(last_s, failed_s)
-    if returns:
-        save_repeated_failures(scan, returns)
-
-
 def save_repeated_failures(scan: Scan, returns: Mapping[str, Mapping[int, tuple[int, int]]]) -> None:
     """`returns` has a count and the last failure time, by replay token and failure group ID."""
     scanned_ms = scan.scanned_ms or 0
@@ -146,7 +76,7 @@ def save_repeated_failures(scan: Scan, returns: Mapping[str, Mapping[int, tuple[
 def find_scanned_group(group_id: int) -> ScanGroup | None:
     """Return a failure group's entry in a scan. The archive's scan comes first only if the queue is collected."""
     scanned = ScanGroup.objects.filter(group_id=group_id, scan__in=get_usable_scans())
-    rows = list(scanned.select_related("scan").order_by("scan__is_archive"))
+    rows = list(scanned.select_related("scan").order_by("-scan__kind"))
     if len(rows) > 1 and is_collected(rows[0].scan.broker_id, rows[0].scan.vhost, rows[0].scan.queue):
         return rows[-1]
     return rows[0] if rows else None

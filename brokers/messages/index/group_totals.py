@@ -9,11 +9,9 @@ import numpy as np
 
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.index import store
-from brokers.messages.index.archived import iter_archived_messages
 from brokers.messages.index.editor import IndexEditor
 from brokers.messages.index.extract import summarize_group
 from brokers.messages.index.group_rows import (
-    COUNTED_FIELDS,
     OTHER,
     OTHER_SUMMARY,
     REMOVED_SUMMARY,
@@ -24,6 +22,7 @@ from brokers.messages.index.group_rows import (
 )
 from brokers.messages.index.index import GroupSummary, load_summary
 from brokers.messages.index.layout import IndexedGroup, Tally
+from brokers.messages.index.segments import MessageLoader, truncate_body
 from brokers.messages.index.signals import Arrival
 from brokers.messages.index.variants import find_shared_text
 from brokers.messages.models import ScanGroup
@@ -43,36 +42,45 @@ def update_growth(editor: IndexEditor, failures: Mapping[int, Sequence[Arrival]]
 
 
 class GroupTotals:
-    """Create it after `IndexEditor.finish_blocks`, and save it after `IndexEditor.commit`."""
+    """Create it after `IndexEditor.finish_blocks`, and save it after `IndexEditor.commit`.
 
-    def __init__(self, editor: IndexEditor, reader: ContentReader) -> None:
+    A peek lists a group without messages only until its next read. If `is_read` is true, that is now.
+    """
+
+    def __init__(self, editor: IndexEditor, reader: ContentReader, *, is_read: bool) -> None:
         self._editor = editor
         self._reader = reader
         self._groups = editor.manifest.groups
-        used = set[int]().union(*(block.group_numbers for block in editor.manifest.blocks))
-        self._unused = self._groups.keys() - used
-        for number in self._unused:
-            del self._groups[number]
+        self._loader = MessageLoader(editor.scan)
+        self._is_read = is_read
         self._tallies: dict[int, list[Tally]] = {}
-        self._add_up(editor.changed_groups & used)
+        used = set(self._groups)
+        self._add_up(used if is_read else editor.changed_groups & used)
         if self._move_trend_range():
-            self._add_up(used - editor.changed_groups)
+            self._add_up(used - self._tallies.keys())
         stored = {row.number: row for row in editor.scan.groups.filter(number__in=self._tallies)}
-        self.rows = [self._build_row(number, stored.get(number)) for number in sorted(self._tallies)]
+        self._unlisted = set(editor.unused_groups)
+        if editor.scan.is_peek:
+            empty = {number for number in self._tallies if not self._groups[number].count}
+            self._unlisted |= empty if is_read else empty - stored.keys()
+        listed = sorted(self._tallies.keys() - self._unlisted)
+        self.rows = [self._build_row(number, stored.get(number)) for number in listed]
 
     def save(self, tokens: Collection[str]) -> None:
-        """`tokens` identifies the replays whose messages have just arrived."""
+        """`tokens` identifies the replays whose messages have just arrived. A new read counts all replays again."""
         scan = self._editor.scan
-        if self._unused:
-            scan.groups.filter(number__in=self._unused).delete()
+        if self._unlisted:
+            scan.groups.filter(number__in=self._unlisted).delete()
         link_failure_groups(scan, {self._groups[row.number].key: row for row in self.rows})
         ScanGroup.objects.bulk_create(
             self.rows,
             100,
             update_conflicts=True,
             unique_fields=["scan", "number"],
-            update_fields=[*COUNTED_FIELDS, "growth"],
+            update_fields=["count", "came_back", "growth", "first_failure_s", "last_failure_s", "trend", "sealed"],
         )
+        if self._is_read:
+            tokens = {token for tallies in self._tallies.values() for tally in tallies for token in tally.came_back}
         if not tokens:
             return
         group_ids = dict(scan.groups.values_list("number", "group"))
@@ -135,9 +143,9 @@ class GroupTotals:
         has_lost_text = number in self._editor.erased_groups
         _, latest_id = max((tally.latest for tally in self._tallies[number]), default=(0, 0))
         is_due = latest_id and (has_lost_text or latest_id != group.example_id)
-        if is_due and (message := next(iter_archived_messages([latest_id]))):
+        if is_due and (raw := next(self._loader.iter_contents([latest_id]))):
             group.example_id = latest_id
-            return summarize_group(self._reader.read(message.raw))
+            return summarize_group(self._reader.read(truncate_body(raw)))
         if not has_lost_text:
             return before
         group.example_id = 0

@@ -1,23 +1,28 @@
-"""Defines the index of a queue scan, used to count and filter messages without loading their content."""
+"""Loads a scan's rows, to count and filter messages without loading their content."""
 
-from collections.abc import Hashable, Iterable
+import threading
+from collections.abc import Callable, Container, Hashable, Iterable
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
 import msgspec
 import numpy as np
+from cachetools import TTLCache
 from numpy.typing import NDArray
 
 from brokers.messages.identity import DIGEST_SIZE
-from brokers.messages.index.layout import ARCHIVE_RECORD, BlockRows, load_manifest
-from brokers.messages.index.records import RECORD, Removal, Segment, iter_spans
-from brokers.messages.index.store import ScanUnavailableError, decrypt_value, iter_chunks, read_chunk
+from brokers.messages.index.layout import BlockRows, Manifest, load_manifest
+from brokers.messages.index.records import FORGOTTEN, RECORD, Removal, RemovalKind, Segment, TextState, iter_spans
+from brokers.messages.index.store import decrypt_value, iter_chunks
 from brokers.messages.models import Scan, ScanChunk, ScanGroup
 
 Mask = NDArray[np.bool_]
 Rows = NDArray[np.intp]
 
 MAX_NAMES: Final = 1000
+_SHARED_ROWS: Final = 2_000_000
+_SHARED_S: Final = 30
 
 
 class Route(msgspec.Struct, frozen=True, array_like=True):
@@ -60,42 +65,44 @@ class GroupSummary(msgspec.Struct, frozen=True):
         return " · ".join(filter(None, (f"{what} in {self.source_queue}", self.message_type)))
 
 
-class RecentRemovals(msgspec.Struct):
-    """The removals since a scan's last read. `numbers` replaces the index's `removal` column."""
+@dataclass(frozen=True, eq=False)
+class ScanIndex:
+    """One revision's blocks, joined. It includes recently removed messages, and its rows are not in queue order.
 
-    numbers: bytes
+    Requests share it, so `records` is read-only.
+    """
+
+    revision: int
+    manifest: Manifest
+    records: NDArray[np.void]
+    encoded_routes: list[bytes]
+    tokens: list[str]
     removals: list[Removal]
-
-
-class ScanIndex(msgspec.Struct, dict=True):
-    """A compact index with one row per stored message, including recently removed ones. Rows are not in queue order."""
-
-    packed: bytearray = msgspec.field(default_factory=bytearray, name="records")
-    segments: list[Segment] = []
-    group_keys: list[str] = []
-    # Decoded on demand, because every message can have its own routing key.
-    packed_routes: msgspec.Raw = msgspec.field(default=msgspec.Raw(msgspec.msgpack.encode([])), name="routes")
-    tokens: list[str] = []
-    # Each group's variants.
-    variants: list[list[str]] = []
-    field_names: list[str] = []
-    removals: list[Removal] = []
-    # When the messages were read, by scan ID.
-    reads: dict[int, int] = {}
-    revision: int = 0
-    # The last scan ID at which a group or variant gained or lost messages that were already scanned, by key.
-    regrouped: dict[str, int] = {}
+    field_names: list[str]
 
     def __len__(self) -> int:
         return len(self.records)
 
-    @property
-    def records(self) -> NDArray[Any]:
-        return np.frombuffer(self.packed, RECORD)
-
     @cached_property
     def routes(self) -> list[Route | None]:
-        return msgspec.msgpack.decode(self.packed_routes, type=list[Route | None])
+        return [msgspec.msgpack.decode(route, type=Route | None) for route in self.encoded_routes]
+
+    @cached_property
+    def segments(self) -> list[Segment]:
+        return [segment for block in self.manifest.blocks for segment in block.segments]
+
+    @cached_property
+    def group_keys(self) -> list[str]:
+        groups = self.manifest.groups
+        return [groups[number].key if number in groups else "" for number in range(max(groups, default=-1) + 1)]
+
+    @cached_property
+    def variants(self) -> list[list[str]]:
+        """Each group's variants."""
+        variants: list[list[str]] = [[] for _ in self.group_keys]
+        for number, group in self.manifest.groups.items():
+            variants[number] = [group.variants.get(one, "") for one in range(max(group.variants, default=0) + 1)]
+        return variants
 
     @property
     def remaining_mask(self) -> Mask:
@@ -103,17 +110,39 @@ class ScanIndex(msgspec.Struct, dict=True):
         mask: Mask = self.records["removal"] == 0
         return mask
 
+    @property
+    def pending_mask(self) -> Mask:
+        """Selects the messages that can't be searched yet."""
+        mask: Mask = self.records["text"] == TextState.PENDING
+        return mask
+
+    @property
+    def known_mask(self) -> Mask:
+        """Selects the remaining messages, and the removed ones that still have a history."""
+        return ~self.build_mask_for_removals(lambda removal: removal == FORGOTTEN)
+
+    def build_mask_for_removals(self, is_wanted: Callable[[Removal], bool]) -> Mask:
+        mask: Mask = np.array([False, *map(is_wanted, self.removals)]).take(self.records["removal"])
+        return mask
+
+    def build_mask_for_last_read(self) -> Mask:
+        """Select the messages that a peek has found or seen put back, whatever Warren has done with them since."""
+        read_ms = self.find_read_ms(self.revision) or 0
+        is_removed = self.build_mask_for_removals(lambda one: one.kind is not RemovalKind.GONE and one.at_ms >= read_ms)
+        return self.remaining_mask | is_removed
+
     def list_segments(self, among: Mask | None = None) -> list[tuple[Segment, slice]]:
         """Return each segment with its rows, or only those that contain one of the messages in `among`."""
         return [(segment, rows) for segment, rows in iter_spans(self.segments) if among is None or among[rows].any()]
 
     def find_read_ms(self, scan_id: int) -> int | None:
         """Return when the messages were read for a scan ID, or None if this scan doesn't have that ID."""
-        return self.reads.get(scan_id)
-
-    def get_added_times(self, rows: Rows) -> NDArray[np.int64]:
-        """Return when the rows were first found, in Unix milliseconds. Very old rows only keep their order."""
-        return np.array([self.reads.get(added, added) for added in self.records["added"][rows].tolist()], np.int64)
+        if not self.manifest.first_revision <= scan_id <= self.revision:
+            return None
+        reads = self.manifest.reads
+        if not reads:
+            return scan_id
+        return next((reads[revision] for revision in reversed(reads) if revision <= scan_id), None)
 
     def list_rows(self, mask: Mask) -> Rows:
         """Return the selected rows in queue order."""
@@ -148,6 +177,10 @@ class ScanIndex(msgspec.Struct, dict=True):
                 mask[row] = True
         return mask
 
+    def build_mask_for_twins(self, digests: Container[bytes]) -> Mask:
+        """Select every row that has one of these digests."""
+        return np.array([digest in digests for digest in self.records["digest"].tolist()], np.bool_)
+
     def get_failure_time_range(self, mask: Mask) -> tuple[int | None, int | None]:
         """Return the first and last known failure times of the selected messages, in Unix seconds."""
         times = self.get_failure_times(mask)
@@ -159,22 +192,6 @@ class ScanIndex(msgspec.Struct, dict=True):
         return times[times > 0]
 
 
-class ArchiveIndex(ScanIndex):
-    """The blocks of an archive's scan, joined. Every scan ID since the first one stays valid."""
-
-    first_revision: int = 0
-
-    @property
-    def records(self) -> NDArray[Any]:
-        return np.frombuffer(self.packed, ARCHIVE_RECORD)
-
-    def find_read_ms(self, scan_id: int) -> int | None:
-        return scan_id if self.first_revision <= scan_id <= self.revision else None
-
-    def get_added_times(self, rows: Rows) -> NDArray[np.int64]:
-        return np.asarray(self.records["added"][rows])
-
-
 class DigestMatcher:
     """Finds rows by digest. Each row is returned once, and identical messages are returned in queue order."""
 
@@ -183,6 +200,7 @@ class DigestMatcher:
         digests = index.records["digest"][rows].view(f"S{DIGEST_SIZE}")
         order = np.argsort(digests, kind="stable")
         self._rows, self._digests = rows[order], digests[order]
+        self._stored_ms = index.records["stored_ms"]
         self._claimed = np.zeros(len(rows) + 1, np.uint32)
 
     def find(self, digest: bytes) -> int | None:
@@ -191,55 +209,59 @@ class DigestMatcher:
         is_found = at < len(self._rows) and self._digests[at] == digest.rstrip(b"\0")
         return int(self._rows[at]) if is_found else None
 
-    def claim(self, digest: bytes) -> int | None:
+    def claim(self, digest: bytes, at_ms: int | None = None) -> int | None:
+        """A message that left at `at_ms` can't be one that was put back later."""
         first = int(self._digests.searchsorted(digest))
         at = first + int(self._claimed[first])
         # NumPy strips trailing zero bytes.
         if at >= len(self._rows) or self._digests[at] != digest.rstrip(b"\0"):
             return None
+        if at_ms is not None and self._stored_ms[self._rows[at]] > at_ms:
+            return None
         self._claimed[first] += 1
         return int(self._rows[at])
 
 
-def load_index(scan: Scan, *, with_recent_removals: bool = True) -> ScanIndex:
-    """Return a scan's index. Raises ScanUnavailableError, also if a queue was rescanned since `scan` was loaded."""
-    if scan.is_archive:
-        return _join_blocks(scan)
-    index = read_chunk(scan, ScanChunk.Kind.INDEX, ScanIndex)
-    if index.revision != scan.revision:
-        raise ScanUnavailableError
-    index.packed_routes = index.packed_routes.copy()
-    if with_recent_removals and scan.removed and scan.removals_state:
-        recent = decrypt_value(scan, scan.removed, RecentRemovals)
-        index.records["removal"], index.removals = np.frombuffer(recent.numbers, "<u4"), recent.removals
-    return index
+# By the scan's key, because a restored database can reuse a scan's ID. Only the last revision is kept.
+_shared: TTLCache[bytes, ScanIndex] = TTLCache(
+    _SHARED_ROWS, _SHARED_S, getsizeof=lambda one: min(len(one) + 1000, _SHARED_ROWS)
+)
+_loading = threading.Lock()
 
 
-def _join_blocks(scan: Scan) -> ArchiveIndex:
+def load_index(scan: Scan) -> ScanIndex:
+    """Return the index at the scan's revision. Raises ScanUnavailableError."""
+    key = bytes(scan.sealed_key)
+    with _loading:
+        index = _shared.get(key)
+        if index is None or index.revision != scan.revision:
+            _shared.pop(key, None)
+            index = _shared[key] = _join_blocks(scan)
+        return index
+
+
+def _join_blocks(scan: Scan) -> ScanIndex:
     manifest = load_manifest(scan)
-    index = ArchiveIndex(revision=scan.revision, first_revision=manifest.first_revision, regrouped=manifest.regrouped)
+    records = np.empty(sum(segment.count for block in manifest.blocks for segment in block.segments), RECORD)
     routes: dict[bytes, int] = {}
     tokens = {"": 0}
     removals: dict[Removal | None, int] = {None: 0}
     names: set[str] = set()
+    packed = memoryview(records.view(np.uint8))
     for rows in iter_chunks(scan, ScanChunk.Kind.BLOCK, BlockRows, [block.number for block in manifest.blocks]):
         _translate_numbers(rows.records["route"], rows.routes, routes)
         _translate_numbers(rows.records["token"], rows.tokens, tokens)
         _translate_numbers(rows.records["removal"], [None, *rows.removals], removals)
-        index.packed += rows.packed
+        packed[: len(rows.packed)] = rows.packed
+        packed = packed[len(rows.packed) :]
         names.update(rows.field_names)
-    index.segments = [segment for block in manifest.blocks for segment in block.segments]
-    index.packed_routes = msgspec.Raw(msgspec.msgpack.encode(list(map(msgspec.Raw, routes))))
-    index.tokens = list(tokens)
-    index.removals = list(filter(None, removals))
-    index.field_names = sorted(names)[:MAX_NAMES]
-    for group in map(manifest.groups.get, range(max(manifest.groups, default=-1) + 1)):
-        variants = group.variants if group else {}
-        index.group_keys.append(group.key if group else "")
-        index.variants.append([variants.get(number, "") for number in range(max(variants, default=0) + 1)])
-    order = np.argsort(index.records["origin"], kind="stable")
-    index.records["position"][order] = np.cumsum(index.remaining_mask[order])
-    return index
+    if not scan.is_peek:
+        order = np.argsort(records["origin"], kind="stable")
+        is_remaining: Mask = records["removal"] == 0
+        records["position"][order] = np.cumsum(is_remaining[order])
+    records.flags.writeable = False
+    listed = list(filter(None, removals))
+    return ScanIndex(scan.revision, manifest, records, list(routes), list(tokens), listed, sorted(names)[:MAX_NAMES])
 
 
 def _translate_numbers[K: Hashable](column: NDArray[Any], values: Iterable[K], numbers: dict[K, int]) -> None:

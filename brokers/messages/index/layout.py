@@ -1,37 +1,27 @@
-"""Defines how an archive's scan is stored: a manifest that lists blocks, each of which indexes a range of archive IDs.
+"""Defines how a scan is stored: a manifest that lists blocks, each of which indexes a range of origins.
 
 Chunks never change. An update writes new ones and keeps the replaced ones for a while, so that a request can finish
 reading the revision that it started with. A revision is also its scan ID, and its time in Unix milliseconds.
 """
 
-from enum import IntEnum
 from typing import Any, Final
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.messages.index.records import COLUMNS, Removal, Segment
+from brokers.messages.index.records import RECORD, Removal, Segment
 from brokers.messages.index.store import read_chunk
 from brokers.messages.models import Scan, ScanChunk
 
-ARCHIVE_RECORD: Final = np.dtype([*(dict(COLUMNS) | {"added": "<i8", "text": "u1"}).items()])
 NO_ROUTE: Final = msgspec.msgpack.encode(None)
-
-
-class TextState(IntEnum):
-    """The values of the `text` column."""
-
-    SEARCHABLE = 0
-    TO_ERASE = 1
-    ERASED = 2
 
 
 class BlockRows(msgspec.Struct):
     """A block's `BLOCK` chunk. The columns `route`, `token` and `removal` refer to these lists."""
 
     packed: bytearray = msgspec.field(default_factory=bytearray)
-    # Encoded, as in `ScanIndex`.
+    # Encoded, because every message can have its own routing key.
     routes: list[bytes] = msgspec.field(default_factory=lambda: [NO_ROUTE])
     tokens: list[str] = msgspec.field(default_factory=lambda: [""])
     removals: list[Removal] = []
@@ -39,7 +29,7 @@ class BlockRows(msgspec.Struct):
 
     @property
     def records(self) -> NDArray[Any]:
-        return np.frombuffer(self.packed, ARCHIVE_RECORD)
+        return np.frombuffer(self.packed, RECORD)
 
 
 class Tally(msgspec.Struct, array_like=True):
@@ -47,7 +37,7 @@ class Tally(msgspec.Struct, array_like=True):
 
     count: int = 0
     first_s: int = 0
-    # The failure time and archive ID of the latest failure.
+    # The failure time and origin of the latest failure.
     latest: tuple[int, int] = (0, 0)
     # Counts by variant number, and by rounded failure time.
     variants: dict[int, int] = {}
@@ -57,7 +47,7 @@ class Tally(msgspec.Struct, array_like=True):
 
 
 class Block(msgspec.Struct, eq=False):
-    """Covers the archive IDs after the previous block's, up to `last_id`."""
+    """Covers the origins after the previous block's, up to `last_id`."""
 
     # The analysis version, or empty if the messages must be grouped again.
     version: str
@@ -72,16 +62,18 @@ class Block(msgspec.Struct, eq=False):
     id_sum: int = 0
     first_removal_ms: int | None = None
     has_text_to_erase: bool = False
+    # The rows that have no text yet.
+    pending: int = 0
 
 
 class IndexedGroup(msgspec.Struct):
     key: str
-    # A hash of the kind of error. See `analysis.has_room_for_group`.
+    # A hash of the kind of error. See `arrivals.has_room_for_group`.
     kind: int
     count: int = 0
     first_s: int = 0
     last_s: int = 0
-    # The archive ID of the message that describes the group.
+    # The origin of the message that describes the group.
     example_id: int = 0
     # By variant number.
     variants: dict[int, str] = {}
@@ -102,7 +94,9 @@ class Manifest(msgspec.Struct):
     known_until_ms: int = 0
     blocks: list[Block] = []
     groups: dict[int, IndexedGroup] = {}
-    # As in `ScanIndex`.
+    # When a peek's messages were read, by the revision that added them.
+    reads: dict[int, int] = {}
+    # The last revision at which a group or variant gained or lost messages that were already indexed, by key.
     regrouped: dict[str, int] = {}
     # The failure times that the groups' trends cover, in Unix seconds.
     trend_range: tuple[int, int] = (0, 0)

@@ -9,12 +9,13 @@ from django.db.models import Q
 from brokers.messages.errors import ContentUnavailableError
 from brokers.messages.identity import hash_message
 from brokers.messages.index.index import DigestMatcher, ScanIndex, load_index
+from brokers.messages.index.records import TextState
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.models import LedgerBatch, Scan
 from brokers.messages.store.segments import read_intact_segment
-from brokers.messages.store.undo_copies import KEPT_MS, get_undo_segments
+from brokers.messages.store.undo_copies import get_undo_segments
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 # The undo copies of deleted messages are written just before their batch is logged.
@@ -43,11 +44,11 @@ class OriginalFinder:
 
     def _list_undo_segments(self, batch: LedgerBatch) -> list[int]:
         """Return the segments that can have the batch's messages, the most likely first."""
-        written_ms = batch.written_ms + KEPT_MS
-        settled_ms = (batch.settled_ms or batch.written_ms) + KEPT_MS
+        written_ms = batch.written_ms
+        settled_ms = batch.settled_ms or batch.written_ms
         is_sent = Q(required_acks=self._sent_counts.get(batch.number, 0))
-        is_deleted = Q(required_acks=None, expires_ms__range=(written_ms - _SLACK_MS, settled_ms + _SLACK_MS))
-        segments = get_undo_segments(self._job_id).filter(is_sent | is_deleted).values_list("pk", "expires_ms")
+        is_deleted = Q(required_acks=None, stored_ms__range=(written_ms - _SLACK_MS, settled_ms + _SLACK_MS))
+        segments = get_undo_segments(self._job_id).filter(is_sent | is_deleted).values_list("pk", "stored_ms")
         return [pk for pk, _ in sorted(segments, key=lambda segment: abs((segment[1] or 0) - written_ms))]
 
     @cached_property
@@ -73,6 +74,6 @@ class OriginalFinder:
         for is_archive in (False, True):
             if scan := find_latest_scan(*self._place, is_archive=is_archive):
                 with suppress(ScanUnavailableError):
-                    index = load_index(scan, with_recent_removals=False)
-                    scans.append((scan, index, DigestMatcher(index, index.remaining_mask)))
+                    index = load_index(scan)
+                    scans.append((scan, index, DigestMatcher(index, index.records["text"] != TextState.ERASED)))
         return scans

@@ -120,7 +120,7 @@ class Regrouping:
 def has_outdated_sources(scan: Scan) -> bool:
     """Return whether a change in the topology has given a group another source queue, judging by one message each."""
     topologies = StoredTopology.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost)
-    if not scan.is_ready or not topologies.filter(changed_ms__gte=(scan.scanned_ms or 0) - _POLL_LAG_MS).exists():
+    if not scan.revision or not topologies.filter(changed_ms__gte=(scan.scanned_ms or 0) - _POLL_LAG_MS).exists():
         return False
     reader = load_queue_reader(scan.broker_id, scan.vhost, scan.queue)
     index = load_index(scan)

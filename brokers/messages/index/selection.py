@@ -9,9 +9,10 @@ from functools import cached_property
 
 import numpy as np
 
+from brokers.core.units.plurals import format_message_count
 from brokers.messages.index.index import Mask, Route, Rows, ScanIndex, load_index
 from brokers.messages.index.query import match_query, match_text
-from brokers.messages.index.store import ScanUnavailableError, get_scan_id
+from brokers.messages.index.store import ScanUnavailableError
 from brokers.messages.index.values import iter_values
 from brokers.messages.index.variants import build_mask_for_variants
 from brokers.messages.models import Scan
@@ -33,6 +34,10 @@ class Selection:
     came_back: bool = False
     variants: tuple[str, ...] = ()
     query: str = ""
+
+    @property
+    def needs_text(self) -> bool:
+        return bool(self.text or self.query or self.field or self.variants)
 
     def to_query(self) -> dict[str, str | tuple[str, ...]]:
         """Return the filters that are set, as URL parameters."""
@@ -117,14 +122,16 @@ class SelectedMessages:
 def select_messages(scan: Scan, selection: Selection, scan_id: int | None = None) -> SelectedMessages:
     """Return the messages in a scan that match `selection`.
 
-    Pass an earlier `scan_id` to leave out the messages that later rescans added. Call `job.refresh_scan` first, so that
+    Pass an earlier `scan_id` to leave out the messages that later rescans added. Call `refresh_scan` first, so that
     the scan is up to date. Raises ScanUnavailableError.
     """
-    index, scan_id = load_index(scan), get_scan_id(scan) if scan_id is None else scan_id
+    index, scan_id = load_index(scan), scan.revision if scan_id is None else scan_id
     _require_same_meaning(index, selection, scan_id)
     mask = index.remaining_mask & (index.records["added"] <= scan_id)
     if selection.groups:
         mask &= index.build_mask_for_groups(selection.groups)
+    if selection.needs_text and (pending := int((mask & index.pending_mask).sum())):
+        raise ScanUnavailableError(f"Warren is still indexing {format_message_count(pending)}. Try again shortly.")
     if selection.variants:
         mask &= build_mask_for_variants(index, selection.variants)
     if selection.came_back:
@@ -145,5 +152,5 @@ def select_messages(scan: Scan, selection: Selection, scan_id: int | None = None
 def _require_same_meaning(index: ScanIndex, selection: Selection, scan_id: int) -> None:
     if index.find_read_ms(scan_id) is None:
         raise ScanUnavailableError
-    if any(index.regrouped.get(key, 0) > scan_id for key in (*selection.groups, *selection.variants)):
+    if any(index.manifest.regrouped.get(key, 0) > scan_id for key in (*selection.groups, *selection.variants)):
         raise ScanUnavailableError("A newer peek has regrouped these messages. Select them again.")

@@ -1,4 +1,4 @@
-"""Stores queue scans in encrypted form, and defines their size limits and expiry time."""
+"""Stores scans in encrypted form, and defines their size limits and expiry time."""
 
 import json
 from collections.abc import Callable, Iterator, Sequence
@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from django.db.models import Q, QuerySet, Sum
+from django.db.models import QuerySet, Sum
 
 from brokers.core import clock
 from brokers.core.batch_delete import delete_in_batches
@@ -16,7 +16,8 @@ from brokers.core.clock import DAY_MS
 from brokers.jobs.models import Job, JobState
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import MessagesError
-from brokers.messages.models import NEVER_MS, Scan, ScanChunk
+from brokers.messages.models import ArchiveSegment, Reason, Scan, ScanChunk, ScanKind
+from brokers.messages.store.segments import delete_segments, get_segments
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 
@@ -37,8 +38,8 @@ class ScanUnavailableError(MessagesError):
         super().__init__(detail)
 
 
-class StoredMessage(msgspec.Struct, frozen=True, array_like=True):
-    """A message stored in a queue scan, without any masking.
+class StoredMessage(msgspec.Struct, frozen=True):
+    """An indexed message, without any masking.
 
     Very large bodies are truncated, but `size` is always the full body size in bytes.
     """
@@ -84,21 +85,32 @@ def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str) -> Scan:
     )
 
 
+def get_indexed_scans() -> QuerySet[Scan]:
+    """Return the scans that have content and have not expired. A queue has at most one of each kind."""
+    return Scan.objects.filter(revision__gt=0, expires_ms__gt=clock.now_ms())
+
+
 def get_usable_scans() -> QuerySet[Scan]:
-    """Return the scans that are complete and have not expired. A queue and its archive have at most one each."""
-    of_queues = Q(is_archive=False, is_ready=True, expires_ms__gt=clock.now_ms())
-    return Scan.objects.filter(of_queues | Q(expires_ms=NEVER_MS, revision__gt=0))
+    """Return the indexed scans that have failure groups: those of peeks and of archives."""
+    return get_indexed_scans().exclude(kind=ScanKind.COPIES)
 
 
 def find_latest_scan(broker_id: int, vhost: str, queue: str, *, is_archive: bool = False) -> Scan | None:
     """Return the current scan of a queue or of its archive."""
-    scans = get_usable_scans().filter(broker_id=broker_id, vhost=vhost, queue=queue, is_archive=is_archive)
-    return scans.order_by("-pk").first()
+    scans = get_indexed_scans().filter(broker_id=broker_id, vhost=vhost, queue=queue)
+    return scans.filter(kind=ScanKind.choose(is_archive=is_archive)).order_by("-pk").first()
 
 
-def get_scan_id(scan: Scan) -> int:
-    """Return the ID that URLs and the API use. It changes with each rescan."""
-    return scan.revision or scan.pk
+def reload_scan(scan: Scan) -> None:
+    """Load the latest revision into `scan`. Raises ScanUnavailableError."""
+    try:
+        scan.refresh_from_db(from_queryset=Scan.objects.filter(expires_ms__gt=0))
+    except Scan.DoesNotExist as error:
+        raise ScanUnavailableError from error
+
+
+def get_peeked_segments(*scan_ids: int) -> QuerySet[ArchiveSegment]:
+    return get_segments(Reason.PEEKED).filter(key__scan_id__in=scan_ids)
 
 
 def count_remaining_messages(scan: Scan) -> int:
@@ -115,13 +127,6 @@ def encrypt_value(scan: Scan, value: object) -> bytes:
 def decrypt_value[T](scan: Scan, sealed: bytes | memoryview, kind: type[T]) -> T:
     """Decrypt and decode a value with the scan's key. Raises ScanUnavailableError."""
     return unseal(_get_cipher(scan), sealed, kind)
-
-
-def write_chunk(scan: Scan, kind: ScanChunk.Kind, value: object, first: int = 1) -> int:
-    """Encrypt and store one chunk of a scan's data, and return its stored size in bytes."""
-    sealed = encrypt_value(scan, value)
-    ScanChunk.objects.create(scan=scan, kind=kind, first=first, sealed=sealed)
-    return len(sealed)
 
 
 def read_chunk[T](scan: Scan, kind: ScanChunk.Kind, value_type: type[T], first: int = 1) -> T:
@@ -144,9 +149,10 @@ def iter_chunks[T](scan: Scan, kind: ScanChunk.Kind, value_type: type[T], number
 
 
 def delete_scans(scans: QuerySet[Scan]) -> None:
-    """Delete scans in small transactions."""
+    """Delete scans and their peeked messages in small transactions."""
     ids = list(scans.values_list("pk", flat=True))
-    Scan.objects.filter(pk__in=ids).update(is_ready=False, expires_ms=0)
+    Scan.objects.filter(pk__in=ids).update(expires_ms=0)
+    delete_segments(get_peeked_segments(*ids))
     delete_in_batches(ScanChunk.objects.filter(scan_id__in=ids), at_once=50)
     Scan.objects.filter(pk__in=ids).delete()
 

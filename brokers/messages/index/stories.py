@@ -1,22 +1,35 @@
-"""Follows messages through the scans of a queue and of its archive.
+"""Follows messages through the scans of a queue, so that a search has one result for each message.
 
 A message gets a new row each time it is archived, put back, or fails again after a replay. Those rows have the same
-message ID and body, and each is a step in the message's story.
+message ID and body, and each is a step in the message's story. A row can follow only one other row, and only if
+Warren's records connect the two, so identical messages stay separate.
 """
 
-from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import groupby
+from typing import Final, NamedTuple
 
 import numpy as np
-from django.db.models.fields.json import KT
 from numpy.typing import NDArray
 
 from brokers.jobs.models import Job
+from brokers.messages.index.actions import get_removal_kind
 from brokers.messages.index.index import Mask, Rows, ScanIndex
-from brokers.messages.index.records import Removal, RemovalKind
-from brokers.messages.models import Scan
+from brokers.messages.index.records import Removal, RemovalKind, to_position, to_segment_ids
+from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
+from brokers.messages.models import Reason, Scan, ScanKind
+from brokers.messages.store.segments import get_queue_keys, get_segments
+
+# Stands in for the job of a removal that doesn't name one.
+_NUMBERS_BY_KIND: Final = {kind: -number for number, kind in enumerate(RemovalKind, 1)}
+# An odd number that spreads a job's ID over all bits of a key.
+_SPREAD: Final = 0x1E3779B97F4A7C15
+
+# How a step can have followed another, such as "job" and the ID of the job that removed the earlier one.
+type _Way = tuple[str, object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,50 +41,80 @@ class Matches:
     mask: Mask
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
-    """One stay of a message in a queue or in the archive."""
+class MessageJob(NamedTuple):
+    job: Job
+    spec: Spec
 
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """A copy that Warren keeps. The reason of a safety copy is `ARCHIVED`."""
+
+    reason: Reason
+    expires_ms: int | None
     scan: Scan
     index: ScanIndex
     row: int
 
-    @property
-    def removal(self) -> Removal | None:
-        number = int(self.index.records["removal"][self.row])
-        return self.index.removals[number - 1] if number else None
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One stay of a message in a queue or in the store. `job` stored it, and `removal` ended it."""
+
+    scan: Scan
+    index: ScanIndex
+    row: int
+    digest: str
+    group_key: str
+    replay_token: str
+    failed_s: int
+    stored_ms: int
+    job: MessageJob | None
+    removal: Removal | None
+    # What is left of the stay. If no peek or archive knew the message, the first copy is the step's own row.
+    copies: tuple[Copy, ...]
 
     @property
-    def digest(self) -> str:
-        return bytes(self.index.records["digest"][self.row]).hex()
+    def own_reason(self) -> Reason | None:
+        """Why Warren keeps the step's own row, if that is a copy."""
+        return self.copies[0].reason if self.scan.kind == ScanKind.COPIES else None
 
     @property
-    def failed_s(self) -> int:
-        return int(self.index.records["failed_s"][self.row])
-
-    @property
-    def replay_token(self) -> str:
-        return self.index.tokens[int(self.index.records["token"][self.row])]
-
-    @property
-    def group_key(self) -> str:
-        return self.index.group_keys[int(self.index.records["group"][self.row])]
+    def was_put_back(self) -> bool:
+        if self.job is None or self.scan.kind == ScanKind.COPIES:
+            return False
+        # An archived message also names a job that failed to send it.
+        return self.job.spec.is_put_back and self.job.spec.archives == self.scan.is_archive
 
 
 class Stories:
     """The stories of one queue's messages in which any step matches. `failed_s` has each one's last failure."""
 
     def __init__(self, matches: Sequence[Matches]) -> None:
+        self.load_job = cache(_load_job)
         self._matches = matches
+        keys = get_queue_keys(*matches[0].scan.place)
+        segments = get_segments(Reason.UNDO, Reason.EDIT).filter(key__in=keys)
+        self._segments = {row[0]: row[1:] for row in segments.values_list("pk", "key__reason", "expires_ms")}
         wanted = np.concatenate([one.index.records["content"][one.mask] for one in matches])
-        self._related = [_find_among(one.index.records["content"], wanted) for one in matches]
+        self._related = [_list_related_rows(one, wanted) for one in matches]
         self._sources = np.repeat(np.arange(len(matches), dtype=np.uint8), list(map(len, self._related)))
         self._rows = np.concatenate(self._related)
         self._previous = np.full(len(self._rows), -1, np.int32)
         is_result = np.concatenate([one.mask[rows] for one, rows in zip(matches, self._related, strict=True)])
-        for before, after in self._iter_links():
+        is_copy = np.array([one.scan.kind == ScanKind.COPIES for one in matches]).take(self._sources)
+        is_paired = np.zeros(len(self._rows), np.bool_)
+        # A job can keep both an undo copy and a safety copy of a message.
+        self._copies = np.full((2, len(self._rows)), -1, np.int32)
+        for paired, (ended, copies) in zip(self._copies, self._pair_with_copies(is_copy), strict=False):
+            paired[ended] = copies
+            is_paired[copies] = True
+            is_result[ended] |= is_result[copies]
+        is_result &= ~is_paired
+        for before, after in self._iter_links(is_copy, is_paired):
             self._previous[after] = before
-            is_result[before], is_result[after] = False, is_result[before] or is_result[after]
+            is_result[after] |= is_result[before]
+            is_result[before] = False
         lasts = np.flatnonzero(is_result)
         self._lasts = lasts[np.argsort(self._get_column("position")[lasts], kind="stable")]
         self.failed_s = self._get_column("failed_s")[self._lasts]
@@ -83,49 +126,174 @@ class Stories:
             places.append(self._previous[places[-1]])
         return list(map(self._get_step, reversed(places)))
 
-    def _iter_links(self) -> Iterator[tuple[int, int]]:
+    def _pair_with_copies(self, is_copy: Mask) -> Iterator[tuple[Rows, Rows]]:
+        """Yield the stays that a job ended with its undo copies, then with its safety copies. There can be millions."""
+        copies = np.flatnonzero(is_copy)
+        if not len(copies):
+            return
+        removers = np.concatenate(
+            [
+                np.array([0, *map(_identify_remover, one.index.removals)]).take(one.index.records["removal"][rows])
+                for one, rows in zip(self._matches, self._related, strict=True)
+            ]
+        )
+        owners, places = np.unique(self._get_column("job")[copies], return_inverse=True)
+        removers[copies] = np.array([self._identify_owner(owner) for owner in owners.tolist()]).take(places)
+        keys = self._get_column("digest").view("<i8")[::2] ^ (removers * _SPREAD)
+        is_safety_copy = ~np.isin(to_segment_ids(self._get_column("origin")[copies]), list(self._segments))
+        ended = np.flatnonzero(~is_copy & (removers != 0))
+        kept = copies[~is_safety_copy]
+        left, right = _pair_keys(keys[ended], keys[kept])
+        yield ended[left], kept[right]
+        # An undo copy that has no stay is one itself.
+        ended = np.concatenate((ended, np.delete(kept, right)))
+        kept = copies[is_safety_copy]
+        left, right = _pair_keys(keys[ended], keys[kept])
+        yield ended[left], kept[right]
+
+    def _identify_owner(self, job_id: int) -> int:
+        """Return what `_identify_remover` returns for the removals whose copies this job keeps."""
+        found = self.load_job(job_id)
+        if found is None or not found.spec.from_archive or found.spec.undo_of is not None:
+            return job_id
+        kind = get_removal_kind(found.spec)
+        return job_id if kind is RemovalKind.REPLAYED else _NUMBERS_BY_KIND[kind]
+
+    def _iter_links(self, is_copy: Mask, is_paired: Mask) -> Iterator[tuple[int, int]]:
         """Yield each step that has a successor, with that successor. A story's links come oldest first."""
         content = self._get_column("content")
-        places = _find_among(content, content[self._get_column("removal") > 0])
-        pairs = zip(self._matches, self._related, strict=True)
-        added = np.concatenate([one.index.get_added_times(rows) for one, rows in pairs])
-        places = places[np.lexsort((added[places], content[places]))]
-        removals = [removal for one in self._matches for removal in one.index.removals]
-        jobs = Job.objects.filter(pk__in={removal.job_id for removal in removals if removal.job_id})
-        tokens = dict(jobs.values_list("pk", KT("params__token")))
-        for _, found in groupby(places, content.__getitem__):
-            if len(same := list(found)) > 1:
-                yield from _link_steps(((at, self._get_step(at)) for at in same), tokens)
+        has_ended = is_copy | (self._get_column("removal") > 0)
+        places = _find_among(content, content[has_ended])
+        places = places[~is_paired[places]]
+        places = places[np.lexsort((~has_ended[places], self._get_column("stored_ms")[places], content[places]))]
+        is_same = content[places][1:] == content[places][:-1]
+        repeated = places[np.append(is_same, False) | np.insert(is_same, 0, False)] if len(places) else places
+        for _, same in groupby(repeated.tolist(), content.__getitem__):
+            yield from self._link_steps(same)
+
+    def _link_steps(self, places: Iterable[int]) -> Iterator[tuple[int, int]]:
+        """Link steps that have the same message ID and body. One event can fail in several consumers."""
+        waiting: defaultdict[tuple[_Way, str], deque[int]] = defaultdict(deque)
+        followed: set[int] = set()
+        for at in places:
+            step = self._get_step(at)
+            # The closest match comes first.
+            likenesses = (step.digest, step.group_key, "")
+            for earlier in (waiting[way, like] for way in self._list_ways_in(step) for like in likenesses):
+                while earlier and earlier[0] in followed:
+                    earlier.popleft()
+                if earlier:
+                    followed.add(earlier[0])
+                    yield earlier[0], at
+                    break
+            for way in self._list_ways_out(step):
+                for like in likenesses:
+                    waiting[way, like].append(at)
+
+    def _list_ways_in(self, step: Step) -> list[_Way]:
+        if step.own_reason is Reason.EDIT:
+            return []
+        ways: list[_Way] = []
+        job = step.job if step.was_put_back or step.own_reason is Reason.UNDO else None
+        if job and job.spec.undo_of is not None:
+            # Each job takes over the copies of the one before it.
+            while job and (undo_of := job.spec.undo_of) is not None and undo_of < job.job.pk:
+                ways.append(("job", undo_of))
+                job = self.load_job(undo_of)
+            ways.append((RemovalKind.DELETED, step.digest))
+        if not step.scan.is_peek:
+            ways.append((RemovalKind.ARCHIVED, step.digest))
+        ways.append((RemovalKind.PUT_BACK, step.group_key + step.replay_token))
+        return [*ways, ("token", step.replay_token)] if step.replay_token else ways
+
+    def _list_ways_out(self, step: Step) -> list[_Way]:
+        removal = step.removal
+        if removal is None:
+            return []
+        mark = step.group_key + step.replay_token if removal.kind is RemovalKind.PUT_BACK else step.digest
+        ways: list[_Way] = [(removal.kind, mark)]
+        if found := self.load_job(removal.job_id or 0):
+            ways.append(("job", found.job.pk))
+            if removal.kind is RemovalKind.REPLAYED:
+                ways.append(("token", found.spec.token))
+        return ways
 
     def _get_step(self, at: int) -> Step:
         source = self._matches[int(self._sources[at])]
-        return Step(source.scan, source.index, int(self._rows[at]))
+        index = source.index
+        row = int(self._rows[at])
+        record = index.records[row]
+        stored_ms = int(record["stored_ms"])
+        job = self.load_job(int(record["job"]))
+        removal = index.removals[record["removal"] - 1] if record["removal"] else None
+        copies = [self._get_copy(place) for place in self._copies[:, at].tolist() if place >= 0]
+        if source.scan.kind == ScanKind.COPIES:
+            copies.insert(0, self._get_copy(at))
+            if copies[0].reason is not Reason.ARCHIVED:
+                removal = _build_removal(job, stored_ms)
+        return Step(
+            source.scan,
+            index,
+            row,
+            bytes(record["digest"]).hex(),
+            index.group_keys[record["group"]],
+            index.tokens[record["token"]],
+            int(record["failed_s"]),
+            stored_ms,
+            job,
+            removal,
+            tuple(copies),
+        )
+
+    def _get_copy(self, at: int) -> Copy:
+        source = self._matches[int(self._sources[at])]
+        row = int(self._rows[at])
+        segment_id, _ = to_position(int(source.index.records["origin"][row]))
+        reason, expires_ms = self._segments.get(segment_id, (Reason.ARCHIVED, None))
+        return Copy(Reason(reason), expires_ms, source.scan, source.index, row)
 
     def _get_column(self, name: str) -> NDArray[np.int64]:
         pairs = zip(self._matches, self._related, strict=True)
         return np.concatenate([one.index.records[name][rows] for one, rows in pairs])
 
 
+def _load_job(pk: int) -> MessageJob | None:
+    job = Job.objects.filter(pk=pk, kind=REPLAY).first() if pk else None
+    return MessageJob(job, parse_replay_spec(job.params)) if job else None
+
+
+def _build_removal(found: MessageJob | None, at_ms: int) -> Removal:
+    """Return how a message left, if only the job's copy shows that."""
+    if found is None:
+        return Removal(RemovalKind.DELETED, at_ms)
+    return Removal(get_removal_kind(found.spec), at_ms, found.job.by_whom, found.job.pk)
+
+
+def _identify_remover(removal: Removal) -> int:
+    return removal.job_id or _NUMBERS_BY_KIND[removal.kind]
+
+
+def _list_related_rows(matches: Matches, wanted: NDArray[np.int64]) -> Rows:
+    rows = _find_among(matches.index.records["content"], wanted)
+    return rows[matches.index.known_mask[rows]]
+
+
+def _pair_keys(first: NDArray[np.int64], second: NDArray[np.int64]) -> tuple[Rows, Rows]:
+    """Return the places of equal keys. Each place is used once."""
+    _, left, right = np.intersect1d(_number_twins(first), _number_twins(second), return_indices=True)
+    return left, right
+
+
+def _number_twins(keys: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Make random keys unique, by adding how often each has occurred before."""
+    order = np.argsort(keys, kind="stable")
+    ordered = keys[order]
+    numbered = np.empty_like(keys)
+    numbered[order] = ordered + np.arange(len(keys)) - ordered.searchsorted(ordered)
+    return numbered
+
+
 def _find_among(values: NDArray[np.int64], wanted: NDArray[np.int64]) -> Rows:
     """Return the places of the wanted values. This needs much less memory than `np.isin`."""
     ordered = np.sort(wanted)
     return np.flatnonzero(ordered.take(ordered.searchsorted(values), mode="clip") == values if len(wanted) else [])
-
-
-def _link_steps(steps: Iterable[tuple[int, Step]], tokens: Mapping[int, str]) -> Iterator[tuple[int, int]]:
-    """Link steps that have the same message ID and body. One event can fail in several consumers."""
-    # The steps without a successor, by how they ended and then by group.
-    waiting: dict[tuple[RemovalKind, str], dict[str, deque[int]]] = {}
-    for at, step in steps:
-        digest, group, token = step.digest, step.group_key, step.replay_token
-        ways = [(RemovalKind.ARCHIVED, digest)] if step.scan.is_archive else []
-        ways += [(RemovalKind.REPLAYED, token), (RemovalKind.PUT_BACK, group + token)]
-        if by_group := next(filter(None, map(waiting.get, ways)), None):
-            key = group if group in by_group else next(iter(by_group))
-            yield by_group[key].popleft(), at
-            if not by_group[key]:
-                del by_group[key]
-        if removal := step.removal:
-            marks = {RemovalKind.REPLAYED: tokens.get(removal.job_id or 0), RemovalKind.PUT_BACK: group + token}
-            way = removal.kind, marks.get(removal.kind) or digest
-            waiting.setdefault(way, {}).setdefault(group, deque()).append(at)

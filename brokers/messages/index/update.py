@@ -1,143 +1,156 @@
-"""Runs one step of an update. A step is a single transaction, so a killed process leaves nothing to clean up."""
+"""Builds and commits a scan's next revision. It is one transaction, so a killed process leaves nothing to clean up."""
 
-from collections.abc import Collection
-from typing import Final
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import cached_property
+from typing import Any, Final
 
+import numpy as np
 from django.db import transaction
-from django.db.models import Max
+from numpy.typing import NDArray
 
-from brokers.jobs.models import Job
 from brokers.messages.content.reading import load_queue_reader
-from brokers.messages.followed.collected import get_collected_queues
-from brokers.messages.index.analysis import has_room_for_group
-from brokers.messages.index.archived import (
-    get_readable_messages,
-    list_damaged_segments,
-    list_ids_after,
-    list_unreadable_keys,
-)
-from brokers.messages.index.arrivals import Analyzer
+from brokers.messages.index.arrivals import Analyzer, ArrivalListener, has_room_for_group
 from brokers.messages.index.departures import Departures
 from brokers.messages.index.editor import REPLACED_KEPT_MS, IndexEditor
 from brokers.messages.index.extract import get_analysis_version
 from brokers.messages.index.group_rows import OTHER
-from brokers.messages.index.group_totals import GROWTH_MS, GroupTotals, update_growth
-from brokers.messages.index.signals import Arrival, failures_collected
+from brokers.messages.index.group_totals import GroupTotals
+from brokers.messages.index.index import ScanIndex
+from brokers.messages.index.records import LoadedMessage, Removal, renumber
 from brokers.messages.index.variant_update import assign_new_variants, learn_variants
-from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
-from brokers.messages.models import FailureGroup, Scan
-from brokers.messages.store.group_keys import save_missing_group_keys
+from brokers.messages.models import Scan, ScanKind
 
+# The most that one step analyzes.
 STEP_MESSAGES: Final = 4000
-_DAMAGED: Final = "Some archived messages are damaged, and are not listed."
-_UNREADABLE: Final = "Some archived messages were encrypted with a key that is no longer in the key list."
+STEP_BYTES: Final = 16 << 20
+_REPLACED_COLUMNS: Final = ["position", "delivery_count", "added", "removal"]
 
 
-def run_step(scan: Scan, erased: Collection[bytes] = ()) -> bool:
-    """Bring a scan closer to its archive, and return whether nothing is left to do. `scan` is updated in place.
+class Update:
+    """Every method raises ScanUnavailableError if another process has updated or discarded the scan."""
 
-    Removed messages with a digest in `erased` lose their text.
-    Raises ScanUnavailableError if another process has updated or discarded the scan.
-    """
-    return _Step(scan).run(erased)
-
-
-class _Step:
     def __init__(self, scan: Scan) -> None:
-        self._scan = scan
-        self._place = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
-        self._reader = load_queue_reader(scan.broker_id, scan.vhost, scan.queue)
+        self.scan = scan
+        self._reader = load_queue_reader(*scan.place)
         self._version = get_analysis_version(self._reader)
-        self._editor = IndexEditor(scan)
-        self._manifest = self._editor.manifest
-        self._departures = Departures(self._editor)
+        self.editor = IndexEditor(scan)
+        self.departures = Departures(self.editor)
 
-    def run(self, erased: Collection[bytes]) -> bool:
-        scan = self._scan
-        editor = self._editor
-        unverified = scan.unverified_change
-        stored = get_readable_messages(scan)
-        lacking = self._departures.compare_with_archive(stored) if unverified else []
-        if erased:
-            self._departures.mark_for_erasure(erased)
-        is_erased = self._departures.erase_text()
-        analyzer = Analyzer(editor, self._reader)
-        newer: list[int] = []
-        has_added_all = is_analyzed = self._analyze_outdated_block(analyzer)
-        if is_analyzed:
-            newer = list_ids_after(stored, self._manifest.last_id, STEP_MESSAGES)
-            has_added_all = analyzer.add_messages(lacking + newer, STEP_MESSAGES)
-            save_missing_group_keys(scan.broker_id, scan.vhost, scan.queue, analyzer.ids_by_key)
-            assign_new_variants(editor, analyzer.arrivals, analyzer.extended_blocks)
-        self._save(analyzer, self._version if is_analyzed else "")
-        if unverified and (has_added_all or not lacking):
-            Scan.objects.filter(pk=scan.pk, unverified_change=unverified).update(unverified_change=0)
-            scan.unverified_change = 0
-        return is_erased and has_added_all and len(newer) < STEP_MESSAGES
+    @cached_property
+    def analyzer(self) -> Analyzer:
+        """It counts the groups that have messages, so apply the removals first."""
+        return Analyzer(self.editor, self._reader)
 
-    def _analyze_outdated_block(self, analyzer: Analyzer) -> bool:
-        """Return whether all blocks are up to date afterward."""
-        manifest = self._manifest
+    def replace_rows(self, index: ScanIndex, records: NDArray[np.void], removals: Sequence[Removal]) -> None:
+        """Store the changed positions and removals of a copy of `index.records`. Call this before any other edit."""
+        editor = self.editor
+        start = 0
+        for block in editor.manifest.blocks:
+            span = slice(start, start + sum(segment.count for segment in block.segments))
+            start = span.stop
+            if any((records[name][span] != index.records[name][span]).any() for name in _REPLACED_COLUMNS):
+                rows = editor.edit_rows(block)
+                rows.records[_REPLACED_COLUMNS] = records[_REPLACED_COLUMNS][span]
+                rows.removals = [removals[number - 1] for number in renumber(rows.records["removal"], 0)[1:]]
+                block.first_removal_ms = min((removal.at_ms for removal in rows.removals), default=None)
+        is_remaining = records["removal"] == 0
+        was_remaining = index.remaining_mask
+        groups = records["group"]
+        editor.changed_groups.update(np.unique(groups[is_remaining != was_remaining]).tolist())
+        counts = np.bincount(groups[is_remaining], minlength=len(index.group_keys)).tolist()
+        for number, group in editor.manifest.groups.items():
+            group.count = counts[number]
+        # A group forgets the variants that only removed messages have.
+        learn_variants(editor, set(np.unique(groups[is_remaining & ~was_remaining]).tolist()))
+
+    def add_messages(self, messages: Iterable[LoadedMessage], listener: ArrivalListener | None = None) -> bool:
+        """Add messages with their text. Return False if that stopped at a step's limit."""
+        batch: list[LoadedMessage] = []
+        size = 0
+        is_complete = True
+        for message in messages:
+            if len(batch) == STEP_MESSAGES or size >= STEP_BYTES:
+                is_complete = False
+                break
+            batch.append(message)
+            size += len(message.raw.properties) + len(message.raw.body)
+        self.add_all_messages(batch, listener)
+        return is_complete
+
+    def add_all_messages(
+        self, messages: Iterable[LoadedMessage], listener: ArrivalListener | None = None, *, with_text: bool = True
+    ) -> None:
+        """Add messages in ascending order of their origins. Their text is held in memory until the commit."""
+        self.analyzer.add_messages(messages, listener, with_text=with_text)
+        if with_text:
+            assign_new_variants(self.editor, self.analyzer.added, self.analyzer.extended_blocks)
+
+    def mark_outdated(self) -> None:
+        """Commit a revision whose messages must all be analyzed again."""
+        for block in self.editor.manifest.blocks:
+            block.version = ""
+        self.commit()
+
+    def analyze_next_block(self) -> bool:
+        """Analyze a block that is outdated or lacks text. Return whether none is left."""
+        manifest = self.editor.manifest
         listed = {group.key: number for number, group in manifest.groups.items() if group.count}
         # Waiting for half of the room keeps a steady trickle of removals from regrouping all the time.
-        if self._scan.version and OTHER in listed and has_room_for_group(2 * (len(listed) - 1), is_known_kind=True):
+        if self.scan.version and OTHER in listed and has_room_for_group(2 * (len(listed) - 1), is_known_kind=True):
             for block in manifest.blocks:
                 if listed[OTHER] in block.group_numbers:
                     block.version = ""
         outdated = [block for block in manifest.blocks if block.version != self._version]
-        if outdated:
-            analyzer.analyze_again(outdated[0])
-        if len(outdated) == 1:
-            learn_variants(self._editor, set(manifest.groups))
-            self._editor.erased_groups.update(manifest.groups)
-        return len(outdated) <= 1
+        due = outdated or [block for block in manifest.blocks if block.pending]
+        if not due:
+            return True
+        self.analyzer.analyze_again(due[0])
+        due[0].pending = 0
+        if len(due) == 1:
+            learn_variants(self.editor, set(manifest.groups))
+            self.editor.erased_groups.update(manifest.groups)
+        return len(due) == 1 and not any(block.pending for block in manifest.blocks)
 
-    def _save(self, analyzer: Analyzer, version: str) -> None:
-        scan = self._scan
-        editor = self._editor
-        if not scan.revision:
-            groups = FailureGroup.objects.filter(**self._place)
-            self._manifest.known_until_ms = groups.aggregate(last=Max("read_ms", default=0))["last"]
-        failures = self._find_new_failures(analyzer)
-        update_growth(editor, failures or {})
-        limit_reason = _UNREADABLE if list_unreadable_keys(scan) else _DAMAGED if list_damaged_segments(scan) else ""
-        if not editor.has_edits and (scan.version, scan.limit_reason) == (version, limit_reason):
-            editor.delete_replaced_chunks(REPLACED_KEPT_MS)
+    @property
+    def has_changes(self) -> bool:
+        return self.editor.has_edits or self.scan.version != self._get_version()
+
+    def delete_replaced_chunks(self) -> None:
+        self.editor.delete_replaced_chunks(REPLACED_KEPT_MS)
+
+    def commit(self, **changes: Any) -> None:
+        with self.committing(**changes):
+            pass
+
+    @contextmanager
+    def committing(self, *, is_read: bool = False, **changes: Any) -> Iterator[None]:
+        """Store the revision with these changes to the scan's row, which is reloaded. The block shares the transaction.
+
+        `is_read` is true if the revision has a new read of a peek.
+        """
+        editor = self.editor
+        if self.scan.is_peek and not is_read and not self.has_changes:
+            with transaction.atomic():
+                editor.update_scan(revision=self.scan.revision, **changes)
+                self.scan.refresh_from_db()
+                yield
             return
         editor.finish_blocks()
-        totals = GroupTotals(editor, self._reader)
-        count = sum(block.count for block in self._manifest.blocks)
-        # Growth leaves out the failures from before collecting began.
-        began_ms = get_collected_queues().filter(**self._place).values_list("confirmed_ms", flat=True).first()
+        totals = None if self.scan.kind == ScanKind.COPIES else GroupTotals(editor, self._reader, is_read=is_read)
+        if not self.scan.is_peek:
+            count = sum(block.count for block in editor.manifest.blocks)
+            changes |= {"scanned_ms": editor.revision, "count": count, "depth": count}
         with transaction.atomic():
-            editor.commit(
-                version=version,
-                count=count,
-                depth=count,
-                limit_reason=limit_reason,
-                previous_ms=max(editor.revision - GROWTH_MS, began_ms or 0),
-            )
-            scan.refresh_from_db()
-            totals.save({arrival.replay_token for found in analyzer.arrivals.values() for arrival in found} - {""})
-            self._departures.save_events()
-            analyzer.regrouping.carry_over(totals.rows)
-            if failures is not None:
-                failures_collected.send(Scan, scan=scan, failures=failures)
+            editor.commit(version=self._get_version(), **changes)
+            self.scan.refresh_from_db()
+            if totals:
+                totals.save(self.analyzer.tokens - {""})
+                self.departures.save_events()
+                self.analyzer.regrouping.carry_over(totals.rows)
+            yield
 
-    def _find_new_failures(self, analyzer: Analyzer) -> dict[int, list[Arrival]] | None:
-        """Return the arrivals that were not in the queue when collecting began, or None if it isn't collected."""
-        collected = get_collected_queues().filter(**self._place).first()
-        if collected is None:
-            return None
-        since_ms = max(collected.confirmed_ms, self._manifest.known_until_ms)
-        job_ids = {arrival.job_id for arrivals in analyzer.arrivals.values() for arrival in arrivals if arrival.job_id}
-        jobs = Job.objects.filter(kind=REPLAY, pk__in=job_ids).values_list("pk", "params")
-        undone = {pk for pk, params in jobs if parse_replay_spec(params).is_put_back}
-
-        def is_new(arrival: Arrival) -> bool:
-            if arrival.archived_ms <= since_ms or arrival.job_id in undone:
-                return False
-            is_after_backlog = 0 < (collected.backlog_collected_ms or 0) < arrival.archived_ms
-            return is_after_backlog or collected.confirmed_ms < (arrival.failed_s or 0) * 1000 <= arrival.archived_ms
-
-        return {number: list(filter(is_new, arrivals)) for number, arrivals in analyzer.arrivals.items()}
+    def _get_version(self) -> str:
+        """Return an empty string while some blocks are outdated."""
+        is_current = all(block.version == self._version for block in self.editor.manifest.blocks)
+        return self._version if is_current else ""

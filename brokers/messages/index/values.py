@@ -1,17 +1,14 @@
 """Stores the searchable form of each segment: its messages' text, their field values, and the words in both."""
 
 from collections import defaultdict
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator
 from typing import Final
 
 import msgspec
 import numpy as np
-from django.db import transaction
 
-from brokers.messages.index.extract import MAX_VALUE_TEXT, IndexEntry
+from brokers.messages.index.extract import MAX_VALUE_TEXT
 from brokers.messages.index.index import Mask, ScanIndex
-from brokers.messages.index.records import Segment
-from brokers.messages.index.segments import ANALYSIS_KINDS
 from brokers.messages.index.store import encrypt_value, iter_chunks, read_chunk
 from brokers.messages.models import Scan, ScanChunk
 
@@ -84,25 +81,12 @@ class SegmentText:
             for kind, value in values.items()
         ]
 
-    def save(self, scan: Scan, number: int) -> None:
-        chunks = self.build_chunks(scan, number)
-        with transaction.atomic():
-            scan.chunks.filter(kind__in=ANALYSIS_KINDS, first=number).delete()
-            ScanChunk.objects.bulk_create(chunks)
-
     def _join_distinct_words(self) -> bytes:
         values = ["\n".join({name, *column.values()}).casefold() for name, column in self.columns.items()]
         data = b"\n".join([text.encode() for text in (*self.texts, *values)])
         # Headers and the lines of stack traces repeat, so most of them don't have to be split into words.
         lines = dict.fromkeys(data.replace(b"\0", b"\n").split(b"\n"))
         return b" ".join(dict.fromkeys(b" ".join(lines).translate(_WORD_BYTES).split()))
-
-
-def write_entries(scan: Scan, segment: Segment, entries: Sequence[IndexEntry]) -> None:
-    text = SegmentText()
-    for entry in entries:
-        text.add(entry.search_text, entry.fields)
-    text.save(scan, segment.number)
 
 
 def narrow_by_words(scan: Scan, index: ScanIndex, text: str, among: Mask) -> Mask:

@@ -1,4 +1,4 @@
-"""Assigns variants to an archive's messages.
+"""Assigns variants to a scan's messages.
 
 Which words tell variants apart depends on all of a group's messages. The choice is kept for new arrivals, and repeated
 only when the group or its list of variants has multiplied, so that the total work stays linear.
@@ -32,7 +32,7 @@ def learn_variants(editor: IndexEditor, numbers: set[int]) -> None:
     """Choose these groups' variants again."""
     groups = editor.manifest.groups
     blocks = [one for one in editor.manifest.blocks if one.group_numbers & numbers or editor.is_edited(one)]
-    finder = VariantFinder(0)
+    finder = VariantFinder()
     for _, _, errors in _iter_errors(editor, numbers, blocks, 0):
         finder.learn(errors)
     hidden = finder.choose_hidden_words()

@@ -12,7 +12,6 @@ from hashlib import blake2b
 from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
 from brokers.messages.index.index import Mask, ScanIndex
 
@@ -66,16 +65,10 @@ class _Shape:
 
 
 class VariantFinder:
-    """Takes (group number, exception message) pairs. Pass all of them to `learn`, and then to `assign`."""
+    """Learns which words to hide from (group number, exception message) pairs."""
 
-    def __init__(self, group_count: int) -> None:
+    def __init__(self) -> None:
         self._shapes: dict[tuple[int, int], _Shape] = {}
-        self._hidden: dict[int, HiddenWords] = {}
-        self._numbers: list[dict[str, int]] = [{} for _ in range(group_count)]
-
-    @property
-    def variants(self) -> list[list[str]]:
-        return [list(numbers) for numbers in self._numbers]
 
     def learn(self, errors: Iterable[tuple[int, str]]) -> None:
         by_shape: defaultdict[tuple[int, int], list[list[str]]] = defaultdict(list)
@@ -95,19 +88,6 @@ class VariantFinder:
             if places := shape.choose_hidden_places():
                 hidden.setdefault(group, {})[length] = places
         return hidden
-
-    def assign(self, errors: Sequence[tuple[int, str]]) -> list[int]:
-        """Return each message's number in its group's list of variants."""
-        if not self._hidden:
-            self._hidden = self.choose_hidden_words()
-        numbers = {error: self._find_number(*error) for error in dict.fromkeys(errors)}
-        return [numbers[error] for error in errors]
-
-    def _find_number(self, group: int, text: str) -> int:
-        numbers = self._numbers[group]
-        variant = hide_words(text, self._hidden.get(group, {}))
-        has_room = variant in numbers or len(numbers) < MAX_VARIANTS
-        return numbers.setdefault(variant if has_room else OTHER_VARIANTS, len(numbers))
 
 
 def hide_words(text: str, hidden: HiddenWords) -> str:
@@ -134,15 +114,6 @@ def build_mask_for_variants(index: ScanIndex, keys: Container[str]) -> Mask:
         is_wanted[group, : len(texts)] = [compute_variant_key(text) in keys for text in texts]
     mask: Mask = is_wanted[index.records["group"], index.records["variant"]]
     return mask
-
-
-def list_variant_keys(index: ScanIndex, mask: Mask) -> NDArray[np.object_]:
-    """Return the variant key of each selected row."""
-    keys = np.full((len(index.variants), MAX_VARIANTS + 1), "", np.object_)
-    for group, texts in enumerate(index.variants):
-        keys[group, : len(texts)] = list(map(compute_variant_key, texts))
-    found: NDArray[np.object_] = keys[index.records["group"][mask], index.records["variant"][mask]]
-    return found
 
 
 def find_shared_text(variants: Iterable[str]) -> str:

@@ -1,13 +1,16 @@
 """Stores a replay's large inputs: the messages selected in a scan, or an edited message."""
 
+from collections.abc import Collection
+
 import msgspec
-from cryptography.fernet import InvalidToken
+from django.db.models import QuerySet
 
 from brokers.jobs.models import Job, JobAttachment
-from brokers.messages.errors import ReplayError
-from brokers.messages.ledger.spec import Edit, MessageSelection, Spec
-from brokers.messages.models import ReplayEdit
-from brokers.registry.credentials import get_fernet
+from brokers.messages.errors import ArchiveUnreadableError, ReplayError
+from brokers.messages.ledger.spec import Edit, MessageSelection, Spec, parse_replay_spec
+from brokers.messages.models import ArchiveSegment, Reason
+from brokers.messages.store import segments
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 
 class Attachment(msgspec.Struct, frozen=True):
@@ -20,11 +23,21 @@ class Attachment(msgspec.Struct, frozen=True):
 
 def save_attachment(job: Job, attachment: Attachment) -> None:
     """Store a replay's message selection or edited message. Call this in the transaction that creates the job."""
-    data = msgspec.msgpack.encode(attachment)
     if attachment.edit is None:
-        JobAttachment.objects.create(job=job, data=data)
-    else:
-        ReplayEdit.objects.create(job=job, sealed=get_fernet().encrypt(data))
+        JobAttachment.objects.create(job=job, data=msgspec.msgpack.encode(attachment))
+        return
+    spec = parse_replay_spec(job.params)
+    edited = RawMessage(b"", b"", attachment.edit.properties, attachment.edit.body)
+    segments.write_segments(job.broker_id or 0, spec.vhost, spec.queue, Reason.EDIT, [edited], job_id=job.pk)
+
+
+def get_edit_segments(job_ids: Collection[int]) -> QuerySet[ArchiveSegment]:
+    return segments.get_segments(Reason.EDIT).filter(job_id__in=job_ids)
+
+
+def delete_attachments(job_ids: Collection[int]) -> None:
+    JobAttachment.objects.filter(job__in=job_ids).delete()
+    segments.delete_segments(get_edit_segments(job_ids))
 
 
 def load_attachment(job: Job, spec: Spec) -> Attachment:
@@ -34,18 +47,15 @@ def load_attachment(job: Job, spec: Spec) -> Attachment:
     """
     if not spec.select.from_scan and not spec.is_edited and not spec.has_archive_ids:
         return Attachment()
-    data = JobAttachment.objects.filter(job=job).values_list("data", flat=True).first() or _decrypt_edit(job)
-    if data is None:
-        raise ReplayError("This job’s input is no longer stored. Select the messages again.")
-    return msgspec.msgpack.decode(bytes(data), type=Attachment)
-
-
-def _decrypt_edit(job: Job) -> bytes | None:
-    row = ReplayEdit.objects.filter(job=job).first()
-    try:
-        return None if row is None else get_fernet().decrypt(bytes(row.sealed))
-    except InvalidToken as error:
-        raise ReplayError("The edited message was encrypted with a key that is no longer in the key list.") from error
+    for data in JobAttachment.objects.filter(job=job).values_list("data", flat=True):
+        return msgspec.msgpack.decode(bytes(data), type=Attachment)
+    for segment_id in get_edit_segments([job.pk]).values_list("pk", flat=True):
+        try:
+            for edited in segments.read_segment(segment_id).values():
+                return Attachment(edit=Edit(edited.properties, edited.body))
+        except ArchiveUnreadableError as error:
+            raise ReplayError(error.detail) from error
+    raise ReplayError("This job’s input is no longer stored. Select the messages again.")
 
 
 def resolve_selection(spec: Spec, attachment: Attachment) -> MessageSelection:
@@ -61,5 +71,4 @@ def delete_unneeded_attachment(job: Job) -> None:
     An edited message is kept while its delivery is unconfirmed, because a user may want to resend it.
     """
     if not (job.params.get("is_edited") and job.counts.get("in_doubt")):
-        JobAttachment.objects.filter(job=job).delete()
-        ReplayEdit.objects.filter(job=job).delete()
+        delete_attachments([job.pk])

@@ -188,6 +188,15 @@ def get_highest_delivery_count(job_id: int) -> int | None:
     return max((line.entry.delivery_count or 0 for line in iter_logged_messages(job_id)), default=None)
 
 
+def find_send_ms(job_id: int, publish_id: bytes) -> int | None:
+    """Return when a job logged the publish with this ID, or None if it has none."""
+    if not publish_id:
+        return None
+    batches = LedgerBatch.objects.filter(job_id=job_id).values_list("written_ms", "entries").iterator(chunk_size=50)
+    encoded = _encoder.encode(publish_id)
+    return next((written_ms for written_ms, entries in batches if encoded in bytes(entries)), None)
+
+
 def count_outcomes(job_id: int) -> Counter[MessageOutcome]:
     """Count a replay's messages by outcome."""
     by_code: Counter[int] = Counter()

@@ -14,11 +14,11 @@ from brokers.messages.ledger import ledger
 from brokers.messages.ledger.ledger import LoggedMessage, MessageOutcome
 from brokers.messages.ledger.replay_job import get_exclusive_jobs
 from brokers.messages.ledger.spec import REPLAY
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import ArchivedMessage, Place, Reason
 from brokers.messages.store import safety_copies
 from brokers.messages.store.contents import read_content
 from brokers.messages.store.notes import Doubt
-from brokers.messages.store.signals import archive_changed
+from brokers.messages.store.signals import store_changed
 
 # A ledger line's new outcome once its message is archived, in order of matching priority.
 _BECOMES = {
@@ -66,5 +66,5 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
                 row.note = Doubt.SENT.label
             stored = ArchivedMessage.objects.filter(pk=row.pk, place=Place.HERE)
             stored.update(place=row.place, job=row.job, note=row.note, doubt=row.doubt)
-        archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=queue)
+        store_changed.send(ArchivedMessage, reason=Reason.ARCHIVED, broker_id=broker_id, vhost=vhost, queue=queue)
         ledger.update_message_outcomes(job.pk, outcomes)

@@ -2,7 +2,7 @@
 
 # The import order registers the models, which sets the order of cascading deletes.
 # isort: off
-from brokers.messages.models.replays import LedgerBatch, RepeatFailure, ReplayEdit
+from brokers.messages.models.replays import LedgerBatch, RepeatFailure
 from brokers.messages.models.archive import (
     EXPIRY,
     WITH_CONTENT,
@@ -12,9 +12,10 @@ from brokers.messages.models.archive import (
     ArchivedMessage,
     DroppedCopies,
     Place,
+    Reason,
 )
 from brokers.messages.models.failure_groups import MAX_NOTE, FailureGroup, GroupEvent, GroupState, ScanBaseline
-from brokers.messages.models.scans import NEVER_MS, Scan, ScanChunk, ScanGroup
+from brokers.messages.models.scans import NEVER_MS, Scan, ScanChunk, ScanGroup, ScanKind
 from brokers.messages.models.locks import MemoryReservation, QueueHold, TapSlot
 from brokers.messages.models.unlimited_queues import LimitProblem, UnlimitedQueue
 # isort: on
@@ -37,12 +38,13 @@ __all__ = [
     "MemoryReservation",
     "Place",
     "QueueHold",
+    "Reason",
     "RepeatFailure",
-    "ReplayEdit",
     "Scan",
     "ScanBaseline",
     "ScanChunk",
     "ScanGroup",
+    "ScanKind",
     "TapSlot",
     "UnlimitedQueue",
 ]

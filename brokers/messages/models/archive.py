@@ -1,4 +1,4 @@
-"""Models for archived messages and their encrypted storage."""
+"""Models for the store, which has the content of every message that Warren keeps, and for the archive."""
 
 from typing import ClassVar
 
@@ -10,6 +10,15 @@ from brokers.registry.models import Broker
 
 # Takes the place of a user's name when archived messages expire.
 EXPIRY = "Expiry"
+
+
+class Reason(models.TextChoices):
+    """Why Warren stores a message. Only archived messages and safety copies have a row each, an `ArchivedMessage`."""
+
+    PEEKED = "peeked"
+    ARCHIVED = "archived"  # includes the safety copies, which a user can turn into archived messages
+    UNDO = "undo"
+    EDIT = "edit"
 
 
 class Place(models.TextChoices):
@@ -39,14 +48,17 @@ class ArchiveSettings(models.Model):
 
 
 class ArchiveKey(models.Model):
-    """A key for one queue's segments. It is deleted with its last segment.
+    """A key for the segments that one queue has for one reason. It is deleted with its last segment.
 
-    A queue has several keys after a restore, or if messages were stored while the installation's key was missing.
+    There are several such keys after a restore, or if messages were stored while the installation's key was missing.
     """
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+", db_index=False)
     vhost = models.CharField(max_length=1020)
     queue = models.CharField(max_length=1020)
+    reason = models.CharField(max_length=10, choices=Reason.choices, default=Reason.ARCHIVED)
+    # Set for peeked messages, which expire with their peek.
+    scan_id = models.BigIntegerField(null=True)
     # Encrypted with the installation's key.
     sealed_key = models.BinaryField()
     # A retired key gets no new segments.
@@ -60,7 +72,7 @@ class ArchiveSegment(models.Model):
     """The compressed and encrypted content of some messages. See `brokers.messages.store.segments`."""
 
     key = models.ForeignKey(ArchiveKey, on_delete=models.CASCADE, related_name="segments", db_index=False)
-    # Set only for undo copies, which have no `ArchivedMessage` rows.
+    # The job that kept these undo copies, sends this edit, or put these peeked messages back in their queue.
     job_id = models.BigIntegerField(null=True)
     # Undo copies have no expiry while they await an answer. See `brokers.messages.store.undo_copies`.
     expires_ms = models.BigIntegerField(null=True)
@@ -73,6 +85,8 @@ class ArchiveSegment(models.Model):
     sealed = models.BinaryField()
     # Null in most rows, because adding a nullable column doesn't rewrite the table.
     is_damaged = models.BooleanField(null=True)
+    # When a job wrote the segment.
+    stored_ms = models.BigIntegerField(null=True)
 
     class Meta:
         indexes: ClassVar[list[models.Index]] = [

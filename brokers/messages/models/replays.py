@@ -29,13 +29,6 @@ class LedgerBatch(models.Model):
         ]
 
 
-class ReplayEdit(models.Model):
-    """The edited message that a replay sends, encrypted with the installation's key."""
-
-    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, related_name="+")
-    sealed = models.BinaryField()
-
-
 class RepeatFailure(models.Model):
     """A replayed message that Warren has seen in a dead-letter queue. See `sending.watch.repeat_failures`."""
 

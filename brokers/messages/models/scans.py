@@ -1,4 +1,4 @@
-"""Models for stored scans of queues and archives."""
+"""Models for the index of stored messages. See `brokers.messages.index`."""
 
 from typing import ClassVar
 
@@ -7,28 +7,38 @@ from django.db import models
 from brokers.messages.models.failure_groups import FailureGroup
 from brokers.registry.models import Broker
 
-# The expiry time of an archive's scan: January 1, 9999.
+# The expiry time of a scan that lasts as long as its messages: January 1, 9999.
 NEVER_MS = 253_370_764_800_000
 
 
+class ScanKind(models.TextChoices):
+    """Which of a queue's stored messages a scan indexes."""
+
+    PEEK = "peek"
+    ARCHIVE = "archive"
+    COPIES = "copies"  # undo copies, safety copies and edits
+
+    @classmethod
+    def choose(cls, *, is_archive: bool) -> ScanKind:
+        return cls.ARCHIVE if is_archive else cls.PEEK
+
+
 class Scan(models.Model):
-    """A stored copy of the messages at the head of a queue, used for analysis. Times are Unix milliseconds."""
+    """The index of one kind of a queue's stored messages. Times are Unix milliseconds."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="scans")
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
+    kind = models.CharField(max_length=10, choices=ScanKind.choices, default=ScanKind.PEEK)
     by_whom = models.CharField(max_length=150, blank=True, default="")
-    # True for a scan of the queue's archived messages.
-    is_archive = models.BooleanField(default=False, db_default=False)
-    # When the index was last written. It increases with each update.
+    # When the index was last written, or 0 if it has no content yet. This is the scan ID that URLs and the API use.
     revision = models.BigIntegerField(default=0, db_default=0)
-    # The key that encrypts this scan's content, itself encrypted with the installation's key.
+    # The key that encrypts the index, itself encrypted with the installation's key.
     sealed_key = models.BinaryField()
-    # When the last message was read. Null while the queue is being read.
+    # When a peek read its last message. For the other kinds, it is the revision.
     scanned_ms = models.BigIntegerField(null=True)
+    # 0 once the scan is being deleted.
     expires_ms = models.BigIntegerField()
-    # False until the first analysis is complete. Always false for an archive, whose `revision` shows that.
-    is_ready = models.BooleanField(default=False)
     count = models.PositiveIntegerField(default=0)
     # The queue's ready messages when the scan started. Null if the broker didn't report them.
     depth = models.PositiveIntegerField(null=True)
@@ -36,19 +46,19 @@ class Scan(models.Model):
     limit_reason = models.TextField(blank=True, default="")
     # Messages that were at their delivery limit, and were archived instead of requeued.
     archived = models.PositiveIntegerField(default=0)
+    # Messages that are in their groups, but can't be searched yet.
+    pending = models.PositiveIntegerField(default=0, db_default=0)
+    # The size of the index.
     stored_bytes = models.BigIntegerField(default=0)
-    # When the scan that this one replaced was read.
+    # When the read before the last one ended.
     previous_ms = models.BigIntegerField(null=True)
     # The masking rules, schemas and code that the analysis used.
     version = models.CharField(max_length=200, blank=True, default="")
-    # One bit for each message, set if Warren has since removed the message from the queue.
-    removed = models.BinaryField(default=b"")
-    # The state of the jobs and the archive that `removed` was computed from.
+    # For a peek: the state of the jobs and the archive that the index reflects. See `index.actions`.
     removals_state = models.CharField(max_length=32, blank=True, default="")
-    # The rest is only for an archive. See `brokers.messages.index.archive_index`.
     # The number of the current `INDEX` chunk, which is the highest chunk number.
     manifest = models.IntegerField(default=0, db_default=0)
-    # How often the archive has changed, and how many of those changes a worker has handled.
+    # How often the messages have changed, and how many of those changes a worker has handled.
     changes = models.BigIntegerField(default=0, db_default=0)
     indexed_changes = models.BigIntegerField(default=0, db_default=0)
     # The last change that may have removed or restored messages, or 0 once the scan reflects it.
@@ -57,19 +67,32 @@ class Scan(models.Model):
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(
-                fields=["broker", "vhost", "queue"], condition=models.Q(expires_ms=NEVER_MS), name="archive_scan"
+                fields=["broker", "vhost", "queue", "kind"],
+                condition=models.Q(expires_ms=NEVER_MS),
+                name="lasting_scan",
             ),
         ]
         indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "vhost", "queue"], name="scan_queue")]
 
+    @property
+    def is_archive(self) -> bool:
+        return self.kind == ScanKind.ARCHIVE
+
+    @property
+    def is_peek(self) -> bool:
+        return self.kind == ScanKind.PEEK
+
+    @property
+    def place(self) -> tuple[int, str, str]:
+        return self.broker_id, self.vhost, self.queue
+
 
 class ScanChunk(models.Model):
-    """A compressed and encrypted chunk of the data that was stored when a queue was scanned."""
+    """A compressed and encrypted part of an index."""
 
     class Kind(models.TextChoices):
-        """The type of data in the chunk. Personal data is masked in every type except `MESSAGES`."""
+        """The type of data in the chunk. Personal data is masked, except in the routes."""
 
-        MESSAGES = "messages"
         SEARCH_TEXT = "text"
         INDEX = "index"
         FIELDS = "fields"
@@ -81,7 +104,7 @@ class ScanChunk(models.Model):
 
     scan = models.ForeignKey(Scan, on_delete=models.CASCADE, related_name="chunks")
     kind = models.CharField(max_length=10, choices=Kind.choices)
-    # The position of the chunk's first message, counted from 1.
+    # The chunk's number. See `brokers.messages.index.layout`.
     first = models.PositiveIntegerField()
     sealed = models.BinaryField()
 

@@ -10,9 +10,9 @@ from django.db.models import QuerySet
 from brokers.core import clock
 from brokers.core.large_tables import match_ids
 from brokers.messages.errors import MessageGoneError
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, Place
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, Place, Reason
 from brokers.messages.store import segments
-from brokers.messages.store.signals import archive_changed
+from brokers.messages.store.signals import store_changed
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 # A row outlives its content, so that Warren recognizes the message if a broker's crash brings it back.
@@ -103,7 +103,7 @@ def erase_batch(queue: _Queue, places: Mapping[int, str], place: Place | None, b
         rows.update(place=place, **(departure | changes))
     _erase_from_segments(positions.values(), keys)
     broker_id, vhost, name = queue
-    archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=name)
+    store_changed.send(ArchivedMessage, reason=Reason.ARCHIVED, broker_id=broker_id, vhost=vhost, queue=name)
     return len(positions)
 
 
@@ -125,11 +125,10 @@ def _plan_batches(
 
 
 def _erase_from_segments(positions: Iterable[tuple[int | None, int | None]], keys: list[ArchiveKey]) -> None:
-    slots: defaultdict[int, list[int]] = defaultdict(list)
-    for segment_id, slot in positions:
-        if segment_id is not None and slot is not None:
-            slots[segment_id].append(slot)
-    used = set(ArchivedMessage.objects.filter(segment__in=slots).values_list("segment", flat=True).distinct())
-    segments.erase_locked_slots({segment_id: slots[segment_id] for segment_id in slots.keys() & used})
-    if unused := slots.keys() - used:
+    """A segment that no row points to is deleted without being read, so it may be unreadable."""
+    stored = [(segment_id, slot) for segment_id, slot in positions if segment_id is not None and slot is not None]
+    ids = {segment_id for segment_id, _ in stored}
+    used = set(ArchivedMessage.objects.filter(segment__in=ids).values_list("segment", flat=True).distinct())
+    segments.erase_positions(position for position in stored if position[0] in used)
+    if unused := ids - used:
         segments.delete_locked_segments(unused, keys)

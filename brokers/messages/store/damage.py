@@ -3,14 +3,14 @@
 from django.db.models import QuerySet
 
 from brokers.messages.cipher import find_cipher, is_intact
-from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place, Reason
 from brokers.messages.store import segments
 from brokers.messages.store.contents import erase_messages
 
 
 def get_damaged_segments() -> QuerySet[ArchiveSegment]:
-    """Return the segments in which a read has found damage."""
-    return ArchiveSegment.objects.filter(is_damaged=True)
+    """Return the segments in which a read has found damage. Peeked messages are still in their queue."""
+    return ArchiveSegment.objects.filter(is_damaged=True).exclude(key__reason=Reason.PEEKED)
 
 
 def find_damage(stored: QuerySet[ArchiveSegment]) -> dict[int, int]:
@@ -27,7 +27,7 @@ def delete_damaged_segments(ids: list[int], by_whom: str) -> int:
     for pk in set(ids) - counts.keys():
         segments.record_damage(pk, is_damaged=False)
     erase_messages(ArchivedMessage.objects.filter(segment__in=counts), Place.DISCARDED, by_whom, note="Damaged.")
-    segments.delete_segments(ArchiveSegment.objects.filter(pk__in=counts, job_id__isnull=False))
+    segments.delete_segments(segments.get_segments(Reason.UNDO, Reason.EDIT).filter(pk__in=counts))
     return sum(counts.values())
 
 

@@ -13,11 +13,11 @@ from django.db.models import QuerySet
 from brokers.core import clock
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import Job
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import ArchivedMessage, Place, Reason
 from brokers.messages.store.contents import erase_messages
 from brokers.messages.store.durable_commits import durable_commits
 from brokers.messages.store.notes import ArchiveNote, Doubt
-from brokers.messages.store.signals import archive_changed
+from brokers.messages.store.signals import store_changed
 from brokers.messages.store.storage import insert_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
@@ -74,7 +74,7 @@ def move_to_open_archive(copies: QuerySet[ArchivedMessage]) -> int:
             queues = list(batch.values("broker_id", "vhost", "queue").distinct())
             count += batch.update(place=Place.HERE, doubt=Doubt.NONE, left_ms=clock.now_ms())
             for queue in queues:
-                archive_changed.send(ArchivedMessage, **queue)
+                store_changed.send(ArchivedMessage, reason=Reason.ARCHIVED, **queue)
     return count
 
 

@@ -4,7 +4,8 @@ A message keeps its slot for as long as its segment exists. Every change first l
 can't overwrite each other's erasures. Readers need no lock.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 from zlib import crc32
@@ -14,12 +15,13 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.db import connection, transaction
 from django.db.models import QuerySet
 
+from brokers.core import clock
 from brokers.messages.batching import split_into_batches
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import ArchiveUnreadableError, SegmentDamagedError
-from brokers.messages.models import ArchiveKey, ArchiveSegment
+from brokers.messages.models import ArchiveKey, ArchiveSegment, Reason
 from brokers.messages.store.durable_commits import require_postgresql_flush
-from brokers.messages.store.signals import archive_changed
+from brokers.messages.store.signals import store_changed
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
@@ -30,6 +32,8 @@ _DELETED_AT_ONCE: Final = 50
 # An arbitrary first key for advisory locks.
 _LOCK_CLASS: Final = 0x57415243
 
+# A segment's ID and a slot.
+type Position = tuple[int, int]
 # The exchange, routing key, properties and body, or None after erasure.
 _Slot = tuple[bytes, bytes, bytes, bytes] | None
 
@@ -41,8 +45,15 @@ def lock_keys(broker_id: int, vhost: str, queue: str) -> list[ArchiveKey]:
         number = crc32(repr((broker_id, vhost, queue)).encode()) >> 1
         with connection.cursor() as cursor:
             cursor.execute("SELECT pg_advisory_xact_lock(%s, %s)", [_LOCK_CLASS, number])
-    keys = ArchiveKey.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue)
-    return list(keys.select_for_update().order_by("pk"))
+    return list(get_queue_keys(broker_id, vhost, queue).select_for_update().order_by("pk"))
+
+
+def get_queue_keys(broker_id: int, vhost: str, queue: str) -> QuerySet[ArchiveKey]:
+    return ArchiveKey.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue)
+
+
+def get_segments(*reasons: Reason) -> QuerySet[ArchiveSegment]:
+    return ArchiveSegment.objects.filter(key__reason__in=reasons)
 
 
 def can_decrypt(key: ArchiveKey) -> bool:
@@ -54,27 +65,45 @@ def write_segments(
     broker_id: int,
     vhost: str,
     queue: str,
+    reason: Reason,
     messages: Sequence[Delivery | RawMessage],
     *,
+    scan_id: int | None = None,
     job_id: int | None = None,
     expires_ms: int | None = None,
     required_acks: int | None = None,
 ) -> list[ArchiveSegment]:
-    """Store messages in order, regardless of any size limit. The keyword arguments are for undo copies."""
+    """Store messages in order, regardless of any size limit."""
     if not messages:
         return []
     require_postgresql_flush()
-    key = next((key for key in lock_keys(broker_id, vhost, queue) if not key.retired and can_decrypt(key)), None)
-    if key is None:
-        key = ArchiveKey.objects.create(broker_id=broker_id, vhost=vhost, queue=queue, sealed_key=create_sealed_key())
+    keys = (key for key in lock_keys(broker_id, vhost, queue) if (key.reason, key.scan_id) == (reason, scan_id))
+    key = next((key for key in keys if not key.retired and can_decrypt(key)), None) or ArchiveKey.objects.create(
+        broker_id=broker_id, vhost=vhost, queue=queue, reason=reason, scan_id=scan_id, sealed_key=create_sealed_key()
+    )
     shared = {"key": key, "job_id": job_id, "expires_ms": expires_ms, "required_acks": required_acks}
     return [
-        ArchiveSegment.objects.create(**shared, **_seal_slots(key, slots)) for slots in _split_into_segments(messages)
+        ArchiveSegment.objects.create(**shared, stored_ms=clock.now_ms(), **_seal_slots(key, slots))
+        for slots in _split_into_segments(messages)
     ]
 
 
-def list_positions(written: Sequence[ArchiveSegment]) -> list[tuple[int, int]]:
-    """Return the segment ID and slot of each message that `write_segments` has just stored."""
+@transaction.atomic
+def extend_segment(segment_id: int, messages: Sequence[RawMessage]) -> list[Position]:
+    """Add messages to a segment, and return their positions. There are none unless all of them fit."""
+    current = _lock_segments([segment_id])
+    for segment in current.select_related("key").exclude(key__retired=True):
+        slots = _unseal_slots(segment)
+        first = len(slots)
+        size = segment.content_bytes + sum(map(_get_content_size, messages))
+        if first + len(messages) <= SEGMENT_MESSAGES and size <= SEGMENT_BYTES:
+            current.update(**_seal_slots(segment.key, [*slots, *map(_build_slot, messages)]))
+            return [(segment_id, first + offset) for offset in range(len(messages))]
+    return []
+
+
+def list_positions(written: Sequence[ArchiveSegment]) -> list[Position]:
+    """Return the position of each message that `write_segments` has just stored."""
     return [(segment.pk, slot) for segment in written for slot in range(segment.count)]
 
 
@@ -95,11 +124,9 @@ def read_intact_segment(segment_id: int) -> dict[int, RawMessage] | None:
 
 @transaction.atomic
 def record_damage(segment_id: int, *, is_damaged: bool = True) -> None:
-    segment = ArchiveSegment.objects.filter(pk=segment_id)
-    for broker_id, vhost, queue in segment.values_list("key__broker_id", "key__vhost", "key__queue"):
-        lock_keys(broker_id, vhost, queue)
-        segment.update(is_damaged=is_damaged)
-        archive_changed.send(ArchiveSegment, broker_id=broker_id, vhost=vhost, queue=queue)
+    segment = _lock_segments([segment_id])
+    segment.update(is_damaged=is_damaged)
+    _report_change(segment)
 
 
 @contextmanager
@@ -112,27 +139,22 @@ def record_damage_after_rollback() -> Iterator[None]:
         raise
 
 
-@transaction.atomic
-def erase_slots(segment_id: int, erased: Collection[int]) -> None:
-    """Rewrite a segment without these messages, or delete it if none remain. Raises ArchiveUnreadableError."""
-    current = ArchiveSegment.objects.filter(pk=segment_id)
-    for place in current.values_list("key__broker_id", "key__vhost", "key__queue"):
-        lock_keys(*place)
-    erase_locked_slots({segment_id: erased})
-
-
-def erase_locked_slots(erased: Mapping[int, Collection[int]]) -> None:
-    """Like `erase_slots`, for several segments by ID. The caller has locked their keys."""
-    for segment_id, positions in erased.items():
-        current = ArchiveSegment.objects.filter(pk=segment_id)
-        for segment in current.select_related("key"):
-            slots = _unseal_slots(segment)
-            for slot in positions:
-                slots[slot] = None
-            if any(slots):
-                current.update(**_seal_slots(segment.key, slots))
-            else:
-                delete_locked_segments([segment_id], [segment.key])
+@transaction.atomic(savepoint=False)
+def erase_positions(positions: Iterable[Position]) -> None:
+    """Rewrite segments without these messages, or delete them if none remain. Raises ArchiveUnreadableError."""
+    erased: defaultdict[int, list[int]] = defaultdict(list)
+    for segment_id, slot in positions:
+        erased[segment_id].append(slot)
+    stored = _lock_segments(erased)
+    _report_change(stored)
+    for segment in stored.select_related("key").iterator(chunk_size=4):
+        slots = _unseal_slots(segment)
+        for slot in erased[segment.pk]:
+            slots[slot] = None
+        if any(slots):
+            ArchiveSegment.objects.filter(pk=segment.pk).update(**_seal_slots(segment.key, slots))
+        else:
+            delete_locked_segments([segment.pk], [segment.key])
 
 
 def delete_locked_segments(ids: Collection[int], keys: Sequence[ArchiveKey]) -> None:
@@ -152,15 +174,33 @@ def delete_segments(segments: QuerySet[ArchiveSegment]) -> int:
             with transaction.atomic():
                 keys = lock_keys(*place)
                 counts = dict(segments.filter(key__in=keys).values_list("pk", "count")[:_DELETED_AT_ONCE])
+                _report_change(ArchiveSegment.objects.filter(pk__in=counts))
                 delete_locked_segments(counts, keys)
             count += sum(counts.values())
             is_finished = len(counts) < _DELETED_AT_ONCE
     return count
 
 
+def _lock_segments(ids: Collection[int]) -> QuerySet[ArchiveSegment]:
+    segments = ArchiveSegment.objects.filter(pk__in=ids)
+    for place in sorted(set(segments.values_list("key__broker_id", "key__vhost", "key__queue"))):
+        lock_keys(*place)
+    return segments
+
+
+def _report_change(segments: QuerySet[ArchiveSegment]) -> None:
+    keys = segments.values_list("key__broker_id", "key__vhost", "key__queue", "key__reason")
+    for broker_id, vhost, queue, reason in set(keys):
+        store_changed.send(ArchiveSegment, broker_id=broker_id, vhost=vhost, queue=queue, reason=reason)
+
+
 def _split_into_segments(messages: Sequence[Delivery | RawMessage]) -> Iterator[list[_Slot]]:
     for batch in split_into_batches(messages, _get_content_size, SEGMENT_MESSAGES, SEGMENT_BYTES):
-        yield [(message.exchange, message.routing_key, message.properties, message.body) for message in batch]
+        yield list(map(_build_slot, batch))
+
+
+def _build_slot(message: Delivery | RawMessage) -> _Slot:
+    return message.exchange, message.routing_key, message.properties, message.body
 
 
 def _get_content_size(message: Delivery | RawMessage) -> int:

@@ -7,7 +7,8 @@ from typing import Final
 from django.db.models import Count, Sum
 
 from brokers.messages.errors import ArchiveFullError
-from brokers.messages.models import ArchivedMessage, ArchiveSegment, ArchiveSettings, Place
+from brokers.messages.models import ArchivedMessage, ArchiveSettings, Place, Reason
+from brokers.messages.store.segments import get_segments
 from brokers.polling.disk import get_disk_space
 
 # What an archived message's row and index entries take, in addition to its content.
@@ -49,12 +50,12 @@ def is_disk_low() -> bool:
 
 
 def measure_archive_space() -> Space:
-    messages, size = _sum_segments(is_undo=False)
+    messages, size = _sum_segments(Reason.ARCHIVED)
     return Space(messages, size + messages * ROW_BYTES, load_settings().archive_limit_bytes, _measure_usable_disk())
 
 
 def measure_undo_space() -> Space:
-    messages, size = _sum_segments(is_undo=True)
+    messages, size = _sum_segments(Reason.UNDO)
     return Space(messages, size, load_settings().undo_limit_bytes, _measure_usable_disk())
 
 
@@ -75,7 +76,7 @@ def require_archive_space() -> int:
 
 def describe_largest_queue(visible: tuple[int, str] | None = None) -> str:
     """Name the queue that uses the most archive space, unless it is outside the `visible` broker ID and vhost."""
-    segments = ArchiveSegment.objects.filter(job_id=None)
+    segments = get_segments(Reason.ARCHIVED)
     queues = segments.values_list("key__broker", "key__broker__name", "key__vhost", "key__queue")
     largest = queues.annotate(size=Sum("stored_bytes") + Sum("count") * ROW_BYTES).order_by("-size").first()
     if largest is None:
@@ -89,7 +90,7 @@ def describe_largest_queue(visible: tuple[int, str] | None = None) -> str:
 def count_messages_by_queue(broker_id: int) -> Counter[tuple[str, str]]:
     """Count the archived messages per (vhost, queue), including those being sent, without reading a row for each."""
     counts: Counter[tuple[str, str]] = Counter()
-    stored = ArchiveSegment.objects.filter(key__broker_id=broker_id, job_id=None)
+    stored = get_segments(Reason.ARCHIVED).filter(key__broker_id=broker_id)
     for vhost, queue, count in stored.values_list("key__vhost", "key__queue").annotate(Sum("count")):
         counts[vhost, queue] = count
     copies = ArchivedMessage.objects.filter(broker_id=broker_id, place=Place.COPY)
@@ -98,8 +99,8 @@ def count_messages_by_queue(broker_id: int) -> Counter[tuple[str, str]]:
     return +counts
 
 
-def _sum_segments(*, is_undo: bool) -> tuple[int, int]:
-    segments = ArchiveSegment.objects.filter(job_id__isnull=not is_undo)
+def _sum_segments(reason: Reason) -> tuple[int, int]:
+    segments = get_segments(reason)
     sums = segments.aggregate(messages=Sum("count", default=0), size=Sum("stored_bytes", default=0))
     return sums["messages"], sums["size"]
 

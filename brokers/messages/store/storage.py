@@ -13,13 +13,13 @@ from brokers.messages.batching import split_into_batches
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import ContentReader, load_queue_reader
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place, Reason
 from brokers.messages.store import segments
 from brokers.messages.store.contents import load_contents
 from brokers.messages.store.durable_commits import durable_commits
 from brokers.messages.store.group_keys import compute_initial_group_keys
 from brokers.messages.store.notes import ArchiveNote
-from brokers.messages.store.signals import archive_changed, messages_stored
+from brokers.messages.store.signals import messages_stored, store_changed
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties
@@ -107,7 +107,7 @@ def insert_messages(
         for message, group_key, digest, text in zip(messages, group_keys, digests, texts, strict=True)
     ]
     with durable_commits(), transaction.atomic(savepoint=False), connection.cursor() as cursor:
-        written = segments.write_segments(broker.pk, vhost, queue, messages)
+        written = segments.write_segments(broker.pk, vhost, queue, Reason.ARCHIVED, messages)
         positions = segments.list_positions(written)
         cursor.executemany(_INSERT, [row + position for row, position in zip(values, positions, strict=True)])
         ids = sorted(ArchivedMessage.objects.filter(segment__in=written).values_list("pk", flat=True))
@@ -115,7 +115,7 @@ def insert_messages(
             where = {"broker_id": broker.pk, "vhost": vhost, "queue": queue}
             if not is_put_back:
                 messages_stored.send(ArchivedMessage, ids=ids, messages=messages, **where)
-            archive_changed.send(ArchivedMessage, is_append=True, **where)
+            store_changed.send(ArchivedMessage, reason=Reason.ARCHIVED, is_append=True, **where)
     return ids
 
 

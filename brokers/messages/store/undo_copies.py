@@ -14,8 +14,8 @@ from django.db import transaction
 from django.db.models import Min, Q, QuerySet, Sum
 
 from brokers.core import clock
-from brokers.messages.models import ArchiveSegment, DroppedCopies
-from brokers.messages.store.segments import lock_keys, read_intact_segment
+from brokers.messages.models import ArchiveSegment, DroppedCopies, Reason
+from brokers.messages.store.segments import Position, get_segments, lock_keys, read_intact_segment
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 KEPT_DAYS: Final = 7
@@ -32,7 +32,7 @@ class UndoCopies:
 
 
 def get_undo_segments(*job_ids: int) -> QuerySet[ArchiveSegment]:
-    return ArchiveSegment.objects.filter(job_id__in=job_ids)
+    return get_segments(Reason.UNDO).filter(job_id__in=job_ids)
 
 
 def summarize_undo_copies(*job_ids: int) -> UndoCopies:
@@ -47,7 +47,7 @@ def summarize_undo_copies(*job_ids: int) -> UndoCopies:
 
 def get_ids_of_jobs_with_copies() -> QuerySet[ArchiveSegment, Any]:
     """Return a subquery."""
-    return ArchiveSegment.objects.filter(job_id__isnull=False).values("job_id")
+    return get_segments(Reason.UNDO).values("job_id")
 
 
 def list_jobs_with_unanswered_copies() -> set[int]:
@@ -72,8 +72,8 @@ def count_damaged_copies(job_id: int) -> int:
     return sum(get_undo_segments(job_id).filter(is_damaged=True).values_list("count", flat=True))
 
 
-def iter_undo_copies(job_id: int) -> Iterator[tuple[tuple[int, int], RawMessage]]:
-    """Yield each intact copy with its segment ID and slot, oldest first. Raises ArchiveUnreadableError."""
+def iter_undo_copies(job_id: int) -> Iterator[tuple[Position, RawMessage]]:
+    """Yield each intact copy with its position, oldest first. Raises ArchiveUnreadableError."""
     for segment_id in get_undo_segments(job_id).order_by("pk").values_list("pk", flat=True):
         for slot, message in (read_intact_segment(segment_id) or {}).items():
             yield (segment_id, slot), message

@@ -1,4 +1,4 @@
-"""The archive's background work: merging small segments and deleting what is no longer needed."""
+"""The store's background work: merging small segments and deleting what is no longer needed."""
 
 import logging
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from brokers.core.batch_delete import delete_in_batches
 from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.periodic.parts import record_failure
 from brokers.messages.errors import ArchiveUnreadableError
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Reason, Scan
 from brokers.messages.store import segments
 from brokers.messages.store.contents import load_contents, read_content
 from brokers.messages.store.damage import get_damaged_segments
@@ -28,6 +28,8 @@ def maintain_archive() -> None:
     now_ms = clock.now_ms()
     in_use = set(Job.objects.filter(state__in=ACTIVE).values_list("params__undo_of", flat=True)) - {None}
     segments.delete_segments(ArchiveSegment.objects.filter(expires_ms__lte=now_ms).exclude(job_id__in=in_use))
+    segments.delete_segments(segments.get_segments(Reason.EDIT).exclude(job_id__in=Job.objects.values("pk")))
+    segments.delete_segments(segments.get_segments(Reason.PEEKED).exclude(key__scan_id__in=Scan.objects.values("pk")))
     # Without the broker's ack, the row is still needed to recognize a redelivery.
     departed = ArchivedMessage.objects.exclude(place__in=WITH_CONTENT).filter(acknowledged=True)
     delete_in_batches(departed.filter(expires_ms__lte=now_ms))
@@ -36,9 +38,8 @@ def maintain_archive() -> None:
 
 def merge_small_segments() -> None:
     """Merge the segments that single arrivals and erasures leave. They compress badly and are slow to read."""
-    small = ArchiveSegment.objects.filter(
-        job_id=None, count__lte=segments.SEGMENT_MESSAGES // 2, content_bytes__lte=segments.SEGMENT_BYTES // 2
-    ).exclude(pk__in=get_damaged_segments())
+    intact = segments.get_segments(Reason.ARCHIVED).exclude(pk__in=get_damaged_segments())
+    small = intact.filter(count__lte=segments.SEGMENT_MESSAGES // 2, content_bytes__lte=segments.SEGMENT_BYTES // 2)
     fragmented = small.values("key").annotate(total=Count("pk")).filter(total__gt=1).values("key")
     for key in filter(segments.can_decrypt, ArchiveKey.objects.filter(pk__in=fragmented)):
         sizes = list(small.filter(key=key).order_by("pk").values_list("pk", "count", "content_bytes"))
@@ -79,7 +80,7 @@ def _merge_segments(queue: tuple[int, str, str], ids: list[int]) -> None:
 
 
 def _write_rows_to_segments(queue: tuple[int, str, str], rows: list[ArchivedMessage]) -> None:
-    written = segments.write_segments(*queue, [read_content(row) for row in rows])
+    written = segments.write_segments(*queue, Reason.ARCHIVED, [read_content(row) for row in rows])
     values = [(*position, row.pk) for position, row in zip(segments.list_positions(written), rows, strict=True)]
     with connection.cursor() as cursor:
         cursor.executemany(_POINT_TO_SEGMENT, values)

@@ -8,8 +8,7 @@ from msgspec.structs import replace
 from brokers.messages.index.group_rows import find_scanned_group
 from brokers.messages.index.index import GroupSummary, load_summary
 from brokers.messages.index.store import ScanUnavailableError
-from brokers.messages.index.upkeep import ScanOutdatedError
-from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.messages.index.upkeep import ScanOutdatedError, refresh_scan
 from brokers.notifications.message import Message
 from brokers.rabbitmq.errors import truncate_as_single_line
 

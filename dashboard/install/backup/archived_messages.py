@@ -20,13 +20,15 @@ from django.db.models import Q, QuerySet, TextField, Value
 from django.db.models.functions import Concat, Trim
 
 from brokers.messages.errors import ArchiveUnreadableError
+from brokers.messages.index.store import delete_scans
+from brokers.messages.ledger.attachment import get_edit_segments
 from brokers.messages.models import (
     WITH_CONTENT,
     ArchivedMessage,
     ArchiveKey,
     ArchiveSegment,
     Place,
-    ReplayEdit,
+    Reason,
     Scan,
 )
 from brokers.messages.store import segments
@@ -35,6 +37,7 @@ from brokers.messages.store.damage import find_damage
 from brokers.messages.store.notes import ArchiveNote, Doubt
 from brokers.messages.store.space import load_settings, update_settings
 from brokers.messages.store.storage import get_messages_with_content, get_stored_messages
+from brokers.messages.store.undo_copies import get_undo_segments
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker, ObjectRevision
 from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql
@@ -91,7 +94,7 @@ class ArchiveMerge:
             list(self._brokers.values()), list(Broker.objects.using(source))
         )
         self._settings = load_settings()
-        self._had_messages = ArchiveSegment.objects.exists()
+        self._had_messages = segments.get_segments(Reason.ARCHIVED, Reason.UNDO).exists()
         is_damaged = not {ArchivedMessage, ArchiveKey, ArchiveSegment}.isdisjoint(lost)
         self._undo = UndoMerge(source, is_damaged=is_damaged)
         # IDs in the current database.
@@ -123,17 +126,17 @@ class ArchiveMerge:
             segments.delete_segments(ArchiveSegment.objects.filter(pk__in=unreadable, messages=None))
             for segment_id in unreadable:
                 _erase_slots_without_rows(segment_id)
-        outdated = ArchiveSegment.objects.filter(job_id__in=self._undo.outdated_jobs)
+        outdated = get_undo_segments(*self._undo.outdated_jobs)
+        outdated |= get_edit_segments(self._undo.erased_incoming_jobs | self._undo.erased_edits)
         queues = set(outdated.values_list("key__broker_id", "key__vhost", "key__queue"))
         segments.delete_segments(outdated)
-        ReplayEdit.objects.filter(job__in=self._undo.erased_incoming_jobs | self._undo.erased_edits).delete()
         for rows in _iter_batches(self._erased):
             queues.update(rows.values_list("broker_id", "vhost", "queue"))
             erase_messages(rows, None, only_from=[Place.COPY])
             erase_messages(rows, Place.DISCARDED, note=ERASED)
         # The scans of these queues may contain the erased messages too.
         for broker_id, vhost, queue in queues:
-            Scan.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue).delete()
+            delete_scans(Scan.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue))
         reset_archive_indexes(queues)
 
     def mark_messages_as_possibly_sent(self) -> int:
@@ -190,7 +193,7 @@ class ArchiveMerge:
         if not ArchivedMessage.objects.exists() and not self._undo.erased_incoming_jobs:
             return
         unreadable = set(find_unreadable_segments(source).values_list("pk", flat=True))
-        unreadable.update(find_damage(ArchiveSegment.objects.using(source).filter(job_id=None)))
+        unreadable.update(find_damage(segments.get_segments(Reason.ARCHIVED).using(source)))
         incoming: defaultdict[bytes, list[_Row]] = defaultdict(list)
         for row in _iter_rows(ArchivedMessage.objects.using(source)):
             incoming[row.identity].append(row)
@@ -238,7 +241,7 @@ def _erase_slots_without_rows(segment_id: int) -> None:
     if ArchiveSegment.objects.filter(pk=segment_id, count__gt=len(used)).update(count=len(used)):
         # The later key check reports a missing key. A damaged segment must not block the restore that repairs it.
         with suppress(ArchiveUnreadableError):
-            segments.erase_slots(segment_id, segments.read_segment(segment_id).keys() - used)
+            segments.erase_positions((segment_id, slot) for slot in segments.read_segment(segment_id).keys() - used)
 
 
 def _keep_longer_retention(previous_days: int | None) -> None:

@@ -29,6 +29,7 @@ from brokers.messages.models import (
     ArchiveSettings,
     DroppedCopies,
     LedgerBatch,
+    Reason,
 )
 from brokers.messages.store.storage import get_messages_with_content
 from brokers.registry.models import Broker
@@ -181,11 +182,20 @@ def _count_stored_messages(using: str) -> int:
     except DatabaseError:
         messages = 0
     try:
-        by_job = dict(ArchiveSegment.objects.using(using).values_list("job_id").annotate(Sum("count")))
+        kept = ArchiveSegment.objects.using(using).exclude(key__in=_list_keys_of_peeks(using))
+        by_job = dict(kept.values_list("job_id").annotate(Sum("count")))
     except DatabaseError:
         return messages
     archived = max(messages, by_job.pop(None, 0))
     return int(archived + sum(by_job.values()))
+
+
+def _list_keys_of_peeks(using: str) -> list[int]:
+    """Peeked messages are still in their queue, so they aren't lost."""
+    try:
+        return list(ArchiveKey.objects.using(using).filter(reason=Reason.PEEKED).values_list("pk", flat=True))
+    except DatabaseError:
+        return []  # The table is damaged, or hasn't been migrated.
 
 
 def _remove_dangling_references(model: Any) -> None:

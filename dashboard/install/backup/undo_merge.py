@@ -10,8 +10,9 @@ from brokers.core import clock
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import REPLAY
-from brokers.messages.models import ArchiveSegment, DroppedCopies, LedgerBatch
+from brokers.messages.models import ArchiveSegment, DroppedCopies, LedgerBatch, Reason
 from brokers.messages.store.damage import find_damage, repair_segments
+from brokers.messages.store.segments import get_segments
 from dashboard.accounts.models import AuditEntry
 from dashboard.install.backup.rows import advance_sequences
 from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql
@@ -44,7 +45,7 @@ class UndoMerge:
         self.outdated_jobs = {self._incoming_ids[pk] for pk in newer & self._incoming_ids.keys()}
         self.outdated_jobs |= self.erased_incoming_jobs
 
-        kept = ArchiveSegment.objects.filter(job_id__in=newer - self.erased_jobs)
+        kept = get_segments(Reason.UNDO).filter(job_id__in=newer - self.erased_jobs)
         self.kept_segments = set(kept.values_list("pk", flat=True))
         self.kept_count: int = kept.aggregate(total=Sum("count", default=0))["total"]
         owners = kept.values_list("job_id", "key__broker_id", "key__vhost", "key__queue").distinct()
@@ -133,7 +134,7 @@ def _find_erased_jobs(using: str, erasures: set[tuple[int, str, str]]) -> set[in
 
 
 def _get_copies(using: str) -> QuerySet[ArchiveSegment]:
-    return ArchiveSegment.objects.using(using).exclude(job_id=None)
+    return get_segments(Reason.UNDO).using(using)
 
 
 def _count_by_job(stored: QuerySet[ArchiveSegment]) -> Counter[int]:
@@ -143,7 +144,7 @@ def _count_by_job(stored: QuerySet[ArchiveSegment]) -> Counter[int]:
 def _count_copies(using: str) -> dict[int, tuple[int, int, int]]:
     """Return each job's number of copies with a known key, of all copies, and of undamaged ones."""
     copies = _get_copies(using)
-    unreadable = _count_by_job(find_unreadable_segments(using))
+    unreadable = _count_by_job(copies & find_unreadable_segments(using))
     damaged = _count_by_job(copies.filter(pk__in=find_damage(copies)))
     return {pk: (total - unreadable[pk], total, total - damaged[pk]) for pk, total in _count_by_job(copies).items()}
 

@@ -8,10 +8,11 @@ from brokers.core.large_tables import match_unindexed
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.spec import DeleteSpec, MessageSelection, ScanSelectionReference
-from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place, Reason
 from brokers.messages.sending.undo.availability import DELETE_WITHOUT_UNDO, UndoOffer, check_undo
 from brokers.messages.sending.undo.eviction import UndoSpace
 from brokers.messages.store import safety_copies, storage
+from brokers.messages.store.segments import get_segments
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission
@@ -163,7 +164,7 @@ def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
     )
     counts = queues.annotate(total=Count("pk"), copies=Count("pk", filter=Q(place=Place.COPY)))
     losses = {row[:2]: _build_preview_item_for_archive(broker, *row) for row in counts}
-    undo = ArchiveSegment.objects.filter(key__broker=broker).exclude(job_id=None)
+    undo = get_segments(Reason.UNDO).filter(key__broker=broker)
     for vhost, queue, count in undo.values_list("key__vhost", "key__queue").annotate(Sum("count")):
         loss = losses.get((vhost, queue), Loss(broker.name, vhost, queue, 0, kind="archive"))
         detail = f"{loss.detail} Kept for undo: {count:,}.".strip()

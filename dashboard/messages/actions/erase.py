@@ -7,7 +7,8 @@ from brokers.jobs.models import Job
 from brokers.messages.errors import MessagesError
 from brokers.messages.jobs.erase.job_copies import count_copies, erase_copies, list_jobs_to_erase
 from brokers.messages.ledger.spec import parse_replay_spec
-from brokers.messages.models import ArchiveSegment
+from brokers.messages.models import Reason
+from brokers.messages.store.segments import get_segments
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
@@ -75,8 +76,8 @@ def describe_erasure(count: int) -> str:
 
 def _describe_other_jobs(job: Job, job_ids: list[int]) -> Iterator[str]:
     spec = parse_replay_spec(job.params)
-    stored = ArchiveSegment.objects.filter(key__broker=job.broker_id, key__vhost=spec.vhost, key__queue=spec.queue)
-    others = stored.filter(job_id__isnull=False).exclude(job_id__in=job_ids).order_by("-job_id")
+    stored = get_segments(Reason.UNDO).filter(key__broker=job.broker_id, key__vhost=spec.vhost, key__queue=spec.queue)
+    others = stored.exclude(job_id__in=job_ids).order_by("-job_id")
     if ids := list(others.values_list("job_id", flat=True).distinct()[:_LISTED_JOBS]):
         yield (
             "A message that failed more than once has a copy in each job that removed it. Recent other jobs with "

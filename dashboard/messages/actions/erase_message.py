@@ -1,14 +1,15 @@
 """Erases a search result with all its stored copies. This requires the peek and purge permissions."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from django.db.models import Count
+from django.db.models import Count, QuerySet
 
+from brokers.core.units.plurals import format_message_count
 from brokers.messages.index.store import retry_if_rescanned
 from brokers.messages.jobs.erase.message_copies import MessageCopies
-from brokers.messages.models import Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission
@@ -16,24 +17,42 @@ from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 from dashboard.messages.actions.erase import convert_errors, describe_erasure
-from dashboard.messages.lists.unscanned_queues import measure_coverage
-from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
+from dashboard.messages.lists.unscanned_queues import Gap, measure_coverage
+from dashboard.messages.queries.visible_scans import ScanScope, load_searchable_scans
 
+_NAMED_IDS = 100
 _NOTES = (
     "These are the copies of one message, from each of its attempts in this vhost. Its text in peeks is erased too.",
     "Queues and backups are not affected. Each replay’s message list keeps the message ID and routing key.",
 )
 
 
+class LastCopiesError(ActionRefusedError):
+    """Matching messages still wait for a replay, and the user hasn't said which of them to erase."""
+
+    def __init__(self, rows: list[ArchivedMessage]) -> None:
+        ids = ", ".join(str(row.pk) for row in rows[:_NAMED_IDS]) + (", …" if len(rows) > _NAMED_IDS else "")
+        super().__init__(
+            f"The archive has the last copy of {format_message_count(len(rows))} that still "
+            f"{'waits' if len(rows) == 1 else 'wait'} for a replay. Nothing was erased. "
+            f"Set last_copies to the IDs to erase ({ids}), or to an empty list to keep them."
+        )
+        self.rows = rows
+
+
 @dataclass(frozen=True, slots=True)
 class MessageErasure:
-    """Both methods raise RefusedError and ActionRefusedError."""
+    """Both methods raise RefusedError and ActionRefusedError, which can be a LastCopiesError.
+
+    `last_copies` has the IDs of the archived messages that the user has separately chosen to erase.
+    """
 
     actor: Actor
     broker: Broker
     vhost: str
     queue: str
     digest: str
+    last_copies: Collection[int] | None = None
 
     def preview(self) -> Preview:
         with convert_errors():
@@ -54,8 +73,10 @@ class MessageErasure:
             copies = self._find_copies()
             preview = self._describe(copies)
             allowance = require_confirmation(self.actor, preview, consent)
-            done.add_details(digest=self.digest, **allowance.to_audit_log_details())
-            copies.erase(self.actor.who)
+            done.add_details(
+                digest=self.digest, last_copies=sorted(self.last_copies or ()), **allowance.to_audit_log_details()
+            )
+            copies.erase(self.actor.who, self.last_copies or ())
             done.detail = describe_erasure(preview.known_message_count)
         return preview.known_message_count
 
@@ -65,31 +86,41 @@ class MessageErasure:
             require_permission(self.actor.rights, permission, self.broker, self.vhost)
         if not self.vhost or not re.fullmatch(r"(?:[0-9a-f]{2})+", self.digest):
             raise ActionRefusedError("Use the vhost, queue and digest of a search result.")
-        visible = load_visible_scans(self.actor.rights, ScanScope(self.broker.pk, self.vhost))
+        visible = load_searchable_scans(self.actor.rights, ScanScope(self.broker.pk, self.vhost))
         archives = [gap for gap in measure_coverage(self.actor.rights, visible).gaps if gap.is_archive]
-        if visible.updating or any(gap.is_backlog_arriving or not gap.scan for gap in archives):
+        if visible.updating or any(
+            gap.is_backlog_arriving or not (gap.scan or gap.gap is Gap.INDEXING) for gap in archives
+        ):
             raise ActionRefusedError("Warren is still indexing this vhost’s messages. Try again in a minute.")
-        return MessageCopies(self.broker.pk, self.vhost, self.queue, bytes.fromhex(self.digest), visible.scans)
+        return MessageCopies(
+            self.broker.pk, self.vhost, self.queue, bytes.fromhex(self.digest), visible.searchable_scans
+        )
 
     def _describe(self, copies: MessageCopies) -> Preview:
+        if self.last_copies is None and (waiting := list(copies.archived.order_by("pk"))):
+            raise LastCopiesError(waiting)
+        chosen = sorted(set(self.last_copies or ()))
+        kept = copies.archived.exclude(pk__in=chosen).count()
+        counts = _count_copies(copies, copies.archived.filter(pk__in=chosen))
         return Preview(
             DestructiveAction.DELETE_ARCHIVED,
             (self.broker,),
-            {"vhost": self.vhost, "erase_message": self.digest},
-            "Erase all copies",
-            tuple(Loss(self.broker.name, self.vhost, *row, kind="copies") for row in _count_copies(copies)),
+            {"vhost": self.vhost, "erase_message": self.digest, "last_copies": chosen},
+            "Erase copies" if kept else "Erase all copies",
+            tuple(Loss(self.broker.name, self.vhost, *row, kind="copies") for row in counts),
             notes=_NOTES,
+            warning=f"The archive keeps {format_message_count(kept)} with the same content." if kept else "",
             undo="You cannot undo this.",
             always=True,
             vhost=self.vhost,
         )
 
 
-def _count_copies(copies: MessageCopies) -> Iterator[tuple[str, int]]:
-    for place, queue, count in copies.archived.values_list("place", "queue").annotate(Count("pk")).order_by("queue"):
+def _count_copies(copies: MessageCopies, archived: QuerySet[ArchivedMessage]) -> Iterator[tuple[str, int]]:
+    for place, queue, count in archived.values_list("place", "queue").annotate(Count("pk")).order_by("queue"):
         label = "Archived without proof of delivery" if place == Place.COPY else Place(place).label
-        yield f"{label} from {queue}", count
+        yield f"{label} from {queue} (last copy)", count
     for job, slots in sorted(copies.undo_copies.items(), key=lambda item: item[0].pk):
         yield f"Kept to undo job {job.pk}", len(slots)
-    for job_id in copies.edits.values_list("job", flat=True):
+    for job_id in copies.edits.values_list("job_id", flat=True):
         yield f"Edited message of job {job_id}", 1

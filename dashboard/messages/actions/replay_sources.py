@@ -16,7 +16,7 @@ from brokers.messages.index.archived import count_damaged_messages
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.selection import SelectedMessages, Selection, select_messages
 from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages, find_latest_scan
-from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.messages.index.upkeep import refresh_scan
 from brokers.messages.jobs.preview.dry_run import forecast_replay_without_reading
 from brokers.messages.jobs.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.jobs.sources.queue_source import describe_replay_refusal

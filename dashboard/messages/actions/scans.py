@@ -11,11 +11,11 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.jobs.models import LIVE
 from brokers.jobs.services import BusyError, JobEndedError, cancel_job
-from brokers.messages.index.changes import mark_archive_changed
+from brokers.messages.index.changes import mark_changed
 from brokers.messages.index.store import get_scan_jobs
-from brokers.messages.index.upkeep import find_archive, update_archive_scan
+from brokers.messages.index.upkeep import discard_scans, find_archive, update_archive_scan
 from brokers.messages.jobs.peek import job as scanning
-from brokers.messages.models import FailureGroup, GroupEvent, Scan
+from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanKind
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionOutcome, Actor, AuditedAction, act
 from dashboard.accounts.models import AuditEntry
@@ -35,7 +35,7 @@ def start_scan(
     """Start a job that scans a queue, unless one is running. An archive's scan is compared with the archive instead."""
     with _begin_audited_scan_action(actor, "scan", broker, vhost, queue, messages=limit) as done:
         if is_archive:
-            mark_archive_changed(broker.pk, vhost, queue)
+            mark_changed(broker.pk, vhost, queue, ScanKind.ARCHIVE)
             update_archive_scan(find_archive(broker.pk, vhost, queue))
             return
         try:
@@ -64,7 +64,7 @@ def record_scan_view_in_audit_log(actor: Actor, scan: Scan) -> None:
     if actor.who == scan.by_whom:
         return
     # An archive's scan changes with each arrival, so a view of it is recorded once an hour.
-    since_ms = clock.now_ms() - clock.HOUR_MS if scan.is_archive else scan.scanned_ms or 0
+    since_ms = (scan.scanned_ms or 0) if scan.is_peek else clock.now_ms() - clock.HOUR_MS
     since = dt.datetime.fromtimestamp(since_ms / 1000, dt.UTC)
     views = AuditEntry.objects.filter(who=actor.who, action="letters.view_scan", at__gte=since)
     if not views.filter(intent__scan=scan.pk, outcome=ActionOutcome.DONE).exists():
@@ -78,10 +78,10 @@ def discard_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_arc
     The queue itself and the history of its failures are not affected.
     """
     with _begin_audited_scan_action(actor, "discard_scan", broker, vhost, queue):
-        scans = broker.scans.filter(vhost=vhost, queue=queue, is_archive=is_archive)
-        scanning.discard_scans(scans if is_archive else scans.filter(is_ready=True))
+        scans = broker.scans.filter(vhost=vhost, queue=queue, kind=ScanKind.choose(is_archive=is_archive))
+        discard_scans(scans if is_archive else scans.filter(revision__gt=0))
         if is_archive and find_archive(broker.pk, vhost, queue).size:
-            mark_archive_changed(broker.pk, vhost, queue)
+            mark_changed(broker.pk, vhost, queue, ScanKind.ARCHIVE)
 
 
 def add_note(actor: Actor, group: FailureGroup, text: str) -> GroupEvent:

@@ -6,7 +6,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.messages.index.selection import Selection
-from brokers.messages.index.store import MAX_MESSAGES, get_scan_id
+from brokers.messages.index.store import MAX_MESSAGES
 from brokers.messages.models import MAX_NOTE, GroupState, Scan
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.quantities import Count
@@ -228,7 +228,7 @@ class ScannedMessage(Message, ContentDetails):
 
 def serialize_scan(scan: Scan, remaining: int) -> dict[str, Any]:
     return {
-        "id": get_scan_id(scan),
+        "id": scan.revision,
         "scanned_at": format_timestamp(scan.scanned_ms),
         "expires_at": format_timestamp(scan.expires_ms),
         "scanned_by": scan.by_whom,
@@ -249,7 +249,7 @@ def serialize_failure_group(row: DeadLetterGroupRow) -> dict[str, Any]:
         "broker_id": scan.broker_id,
         "vhost": scan.vhost,
         "queue": scan.queue,
-        "scan_id": get_scan_id(scan),
+        "scan_id": scan.revision,
         "archived": scan.is_archive,
         "scanned_at": format_timestamp(scan.scanned_ms),
         **{name: getattr(row.summary, name) for name in described},

@@ -19,10 +19,10 @@ from brokers.messages.index.export import ScanExport
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.selection import select_messages
 from brokers.messages.index.store import ScanUnavailableError, StoredMessage, find_latest_scan
+from brokers.messages.index.upkeep import refresh_scan
 from brokers.messages.index.values import ValueCounts
 from brokers.messages.index.variants import count_variants
 from brokers.messages.jobs.archive.archiving import get_archived_messages
-from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.reading.queues.descriptions import describe_peek
 from brokers.messages.reading.queues.planning import CrashProtection

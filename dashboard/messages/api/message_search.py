@@ -6,7 +6,7 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers.messages.index.store import get_scan_id, retry_if_rescanned
+from brokers.messages.index.store import retry_if_rescanned
 from dashboard.accounts.api.auth import get_api_actor
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
@@ -51,7 +51,7 @@ class FoundMessage(Schema):
     vhost: str
     queue: str
     state: Literal["queued", "archived", "replayed", "deleted", "put_back", "gone"] = Field(
-        description="`gone`: the message left its queue without Warren."
+        description="`gone`: the message left its queue without Warren, or its queue was deleted."
     )
     scan_id: int
     digest: str = Field(description="Identifies the message in replay filters.")
@@ -59,6 +59,7 @@ class FoundMessage(Schema):
     message_id: str
     preview: str = Field(description="A few of the body's fields.")
     story: list[MessageStoryEvent] = Field(description="Oldest first.")
+    copies: list[Literal["undo", "safety", "edit"]] = Field(description="The other copies that Warren keeps.")
 
 
 class UnsearchedMessages(Schema):
@@ -88,13 +89,17 @@ class ResultErasure(Confirmable):
     vhost: Text
     queue: Text
     digest: Text
+    last_copies: list[int] | None = Field(
+        None,
+        description="Required if the archive has matching messages: the IDs of those to erase. The others stay.",
+    )
 
 
 @router.get(
     "/messages/search", operation_id="search_messages", response=MessageSearch, summary="Search failed messages"
 )
 def search_failed_messages(request: HttpRequest, query: Query[MessageSearchQuery]) -> HttpResponse:
-    """Search the scans and archived messages that you may peek at, newest failure first. No queue is read."""
+    """Search the stored messages that you may peek at, newest failure first. No queue is read."""
     return build_json_response(_build_results(request, query))
 
 
@@ -110,7 +115,8 @@ def erase_message(request: HttpRequest, broker_id: int, body: ResultErasure) -> 
     Requires the permissions to peek and purge, and either `expected_messages` or `confirmation`.
     """
     actor = get_api_actor(request)
-    erasure = MessageErasure(actor, get_broker_or_404(actor.rights, broker_id), body.vhost, body.queue, body.digest)
+    broker = get_broker_or_404(actor.rights, broker_id)
+    erasure = MessageErasure(actor, broker, body.vhost, body.queue, body.digest, body.last_copies)
     if body.dry_run:
         return Previewed(preview=PreviewOut.from_preview(actor, erasure.preview()))
     return Deleted(deleted=erasure.run(body.to_consent()))
@@ -120,7 +126,7 @@ def erase_message(request: HttpRequest, broker_id: int, body: ResultErasure) -> 
 def _build_results(request: HttpRequest, query: MessageSearchQuery) -> dict[str, Any]:
     actor = get_api_actor(request)
     search, visible = search_messages(actor, ScanScope(query.broker, query.vhost, query.queue), query.q.strip())
-    coverage = measure_coverage(actor.rights, visible)
+    coverage = measure_coverage(actor.rights, visible, is_search=True)
     oldest = coverage.oldest_scan_time
     return build_page(request, query, list(map(_serialize_result, search[query.page_slice])), len(search)) | {
         "searched": coverage.scanned,
@@ -136,7 +142,7 @@ def _serialize_result(result: SearchResult) -> dict[str, Any]:
         "vhost": result.scan.vhost,
         "queue": result.scan.queue,
         "state": result.state,
-        "scan_id": get_scan_id(result.scan),
+        "scan_id": result.scan.revision,
         "digest": result.digest,
         "group": result.group_key,
         "message_id": result.message_id,
@@ -151,6 +157,7 @@ def _serialize_result(result: SearchResult) -> dict[str, Any]:
             }
             for one in result.story
         ],
+        "copies": [copy.kind for copy in result.copies],
     }
 
 

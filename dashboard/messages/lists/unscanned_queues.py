@@ -2,6 +2,7 @@
 
 import datetime as dt
 import math
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
@@ -10,7 +11,7 @@ from urllib.parse import urlencode
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url, build_place_query
 from brokers.jobs.services import get_worker_last_seen
-from brokers.messages.index.removals import get_last_replay_ms
+from brokers.messages.index.actions import get_last_replay_ms
 from brokers.messages.index.store import count_remaining_messages, get_scan_jobs
 from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.reading.peek.reach import estimate_scan_capacity
@@ -44,6 +45,7 @@ class Gap(StrEnum):
     NO_PERMISSION = "no_permission"
     UNKNOWN = "unknown"
     ARCHIVING = "archiving"
+    INDEXING = "indexing"
 
 
 _REASONS: Final = {
@@ -55,6 +57,7 @@ _REASONS: Final = {
     Gap.NO_PERMISSION: "Requires the permission to peek",
     Gap.UNKNOWN: "Warren has no current message count",
     Gap.ARCHIVING: "Moving to the archive",
+    Gap.INDEXING: "Being indexed",
 }
 
 
@@ -84,11 +87,14 @@ class QueueCoverage:
     @property
     def is_filling(self) -> bool:
         """Whether the gap is closing by itself."""
-        return self.gap is Gap.ARCHIVING or (self.is_archive and self.gap in {Gap.NOT_SCANNED, Gap.NEWER})
+        is_arriving = self.is_archive and self.gap in {Gap.NOT_SCANNED, Gap.NEWER}
+        return is_arriving or self.gap in {Gap.ARCHIVING, Gap.INDEXING}
 
     @property
     def is_backlog_arriving(self) -> bool:
         """Whether the groups are still incomplete, as opposed to growing with new failures."""
+        if self.gap is Gap.INDEXING:
+            return False
         return self.is_filling and (self.missing > _MAX_ARRIVING or self._lacks_first_backlog())
 
     def _lacks_first_backlog(self) -> bool:
@@ -203,7 +209,8 @@ class _Depth:
 _Place = tuple[int, str, str, bool]
 
 
-def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
+def measure_coverage(rights: Rights, visible: VisibleScans, *, is_search: bool = False) -> Coverage:
+    """A search also lacks the messages that are grouped but have no text yet, and the copies that aren't indexed."""
     only = None if visible.scope.broker_id is None else [visible.scope.broker_id]
     brokers = {facts.id: facts for facts in list_broker_states(rights, clock.now_ms(), only)}
     scans, updating = {_get_place(scan): scan for scan in visible.scans}, set(map(_get_place, visible.updating))
@@ -235,10 +242,23 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
             gap = Gap.ARCHIVING
         if gap and not rights.has_permission(Permission.PEEK, *place[:2]):
             gap = Gap.NO_PERMISSION
+        pending = min(scanned, scan.pending) if scan and is_search else 0
+        if pending:
+            queues.append(QueueCoverage(broker, *place[1:], scan, 0, pending, Gap.INDEXING, Remedy.SCAN, transfer))
         if gap or scanned or (scan and not scan.is_archive and not transfer.is_collected):
             remedy = Remedy.SCAN if transfer.is_collected else _choose_remedy(rights, place, depth, gap)
-            queues.append(QueueCoverage(broker, *place[1:], scan, scanned, missing, gap, remedy, transfer))
+            queues.append(QueueCoverage(broker, *place[1:], scan, scanned - pending, missing, gap, remedy, transfer))
+    queues += _iter_gaps_in_copies(visible, brokers)
     return Coverage(sorted(queues, key=lambda queue: (-queue.missing, not queue.gap, -queue.scanned, queue.name)))
+
+
+def _iter_gaps_in_copies(visible: VisibleScans, brokers: dict[int, VisibleBrokerState]) -> Iterator[QueueCoverage]:
+    for copies, scan in visible.copies.items():
+        if (missing := copies.size - (scan.count if scan else 0)) > 0:
+            is_stuck = scan is not None and scan.limit_reason and scan.changes == scan.indexed_changes
+            gap = Gap.PARTIAL if is_stuck else Gap.INDEXING
+            where = brokers[copies.broker_id], copies.vhost, copies.queue, True
+            yield QueueCoverage(*where, scan, 0, missing, gap, Remedy.SCAN, Transfer())
 
 
 def _count_queued(place: _Place, depth: _Depth, archived: int, transfer: Transfer) -> int:

@@ -15,9 +15,10 @@ from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.models import Job
 from brokers.messages.index.store import get_usable_scans
 from brokers.messages.ledger.spec import DeleteSpec, parse_replay_spec
-from brokers.messages.models import ArchiveSegment, ReplayEdit
+from brokers.messages.models import Reason, ScanKind
 from brokers.messages.store.damage import get_damaged_segments
 from brokers.messages.store.safety_copies import get_safety_copies
+from brokers.messages.store.segments import get_segments
 from brokers.messages.store.space import load_settings
 from brokers.messages.store.storage import get_stored_messages
 from brokers.registry.models import Broker
@@ -143,7 +144,7 @@ class ArchiveListing:
         return row
 
     def _iter_edits(self) -> Iterator[ArchiveRow]:
-        for job in Job.objects.filter(pk__in=ReplayEdit.objects.values("job")).order_by("-pk"):
+        for job in Job.objects.filter(pk__in=get_segments(Reason.EDIT).values("job_id")).order_by("-pk"):
             spec = parse_replay_spec(job.params)
             queue = job.broker_id or 0, spec.vhost, spec.queue
             is_in_scope = self._scope.items() <= {"broker": job.broker_id, "vhost": spec.vhost}.items()
@@ -157,7 +158,7 @@ class ArchiveListing:
     def _iter_undo_copies(self) -> Iterator[ArchiveRow]:
         """Yield one row per job, newest first."""
         scope = {f"key__{name}": value for name, value in self._scope.items()}
-        segments = ArchiveSegment.objects.filter(job_id__isnull=False, **scope)
+        segments = get_segments(Reason.UNDO).filter(**scope)
         jobs = Job.objects.filter(pk__in=segments.values("job_id")).only("state", "params").in_bulk()
         per_job = segments.values_list("key__broker", "key__vhost", "key__queue", "job_id").order_by("-job_id")
         totals = per_job.annotate(Sum("count"), Min("expires_ms"), unanswered=Count("pk", filter=Q(expires_ms=None)))
@@ -177,7 +178,7 @@ class ArchiveListing:
             yield row
 
     def _iter_scans(self) -> Iterator[ArchiveRow]:
-        scans = get_usable_scans().filter(is_archive=False, count__gt=0, **self._scope).order_by("queue", "pk")
+        scans = get_usable_scans().filter(kind=ScanKind.PEEK, count__gt=0, **self._scope).order_by("queue", "pk")
         for broker_id, vhost, name, count, expires_ms in scans.values_list(
             "broker", "vhost", "queue", "count", "expires_ms"
         ):

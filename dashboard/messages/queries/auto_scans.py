@@ -10,6 +10,7 @@ from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.follow.status import AutoScanStatus, describe_covered_queue
 from brokers.messages.followed.collected import get_collected_queues, load_collected_counts
 from brokers.messages.index.store import get_usable_scans
+from brokers.messages.models import ScanKind
 from brokers.registry.models import Broker
 
 # What a rule without options does. `follow.read` checks both conditions before every read.
@@ -58,7 +59,7 @@ def _iter_covered_queues(broker: Broker) -> Iterator[CoveredQueue]:
         status = describe_covered_queue(broker, one, rules)
         count = counts.get((one.vhost, one.queue), 0)
         yield CoveredQueue(broker, one.vhost, one.queue, status, collected=count, ttl_ms=one.ttl_ms)
-    scans = get_usable_scans().filter(broker=broker, is_archive=False).values_list("vhost", "queue", "scanned_ms")
+    scans = get_usable_scans().filter(broker=broker, kind=ScanKind.PEEK).values_list("vhost", "queue", "scanned_ms")
     scanned_ms = {(vhost, queue): at_ms for vhost, queue, at_ms in scans}
     for row in broker.auto_scan_queues.all():
         if (row.vhost, row.queue) not in counts:

@@ -7,7 +7,7 @@ from brokers.core.units.plurals import format_message_count
 from brokers.messages.followed.collected import get_collected_queues, is_collected
 from brokers.messages.index.store import get_usable_scans
 from brokers.messages.ledger.spec import Spec
-from brokers.messages.models import Scan, ScanGroup
+from brokers.messages.models import Scan, ScanGroup, ScanKind
 from brokers.messages.store.space import count_messages_by_queue
 from dashboard.messages.queries.selected import read_param
 
@@ -51,7 +51,7 @@ def get_current_scans() -> QuerySet[Scan]:
     rows = get_collected_queues().filter(broker=OuterRef("broker"), vhost=OuterRef("vhost"), queue=OuterRef("queue"))
     was_emptied = Exists(rows.filter(drained_ms__gt=OuterRef("scanned_ms")))
     has_messages = Exists(ScanGroup.objects.filter(scan=OuterRef("pk"), count__gt=0))
-    return get_usable_scans().exclude(was_emptied, has_messages, is_archive=False)
+    return get_usable_scans().exclude(was_emptied, has_messages, kind=ScanKind.PEEK)
 
 
 def means_collected_messages(broker_id: int, params: QueryDict) -> bool:
@@ -60,7 +60,7 @@ def means_collected_messages(broker_id: int, params: QueryDict) -> bool:
     name = read_param(params, "name")
     if "archived" in params or not is_collected(broker_id, vhost, name):
         return False
-    scans = get_current_scans().filter(broker=broker_id, vhost=vhost, queue=name, is_archive=False)
+    scans = get_current_scans().filter(broker=broker_id, vhost=vhost, queue=name, kind=ScanKind.PEEK)
     queued = ScanGroup.objects.filter(scan__in=scans.values("pk"), count__gt=0)
     if key := read_param(params, "group"):
         queued = queued.filter(group__key=key)

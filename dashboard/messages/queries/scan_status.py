@@ -9,8 +9,13 @@ from brokers.core.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.index.store import ScanUnavailableError, count_remaining_messages, find_latest_scan, get_scan_jobs
-from brokers.messages.index.upkeep import ScanOutdatedError, find_archive, is_outdated, update_archive_scan
-from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.messages.index.upkeep import (
+    ScanOutdatedError,
+    find_archive,
+    is_outdated,
+    refresh_scan,
+    update_archive_scan,
+)
 from brokers.messages.models import Scan
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
@@ -25,15 +30,18 @@ _SHOW_FAILURE_MS: Final = HOUR_MS
 class ScanProgress:
     """The progress of an unfinished queue scan. `percent` is None until the number of messages is known."""
 
-    # None for an archive.
+    # None if a periodic task does the work.
     job: Job | None
     text: str
     percent: int | None = None
 
     @property
     def can_cancel(self) -> bool:
-        """New masking settings must be applied before the scan can be shown."""
-        return self.job is not None and "scan" not in self.job.params
+        """Canceling wouldn't stop the indexing."""
+        return self.job is not None and "indexed" not in self.job.counts
+
+
+_UPDATING: Final = ScanProgress(None, "Updating the groups…")
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,12 +95,13 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
     if is_archive:
         return _get_archive_status(broker, vhost, queue)
     # The job is read first. If it ends in between, the page polls once more instead of showing the old scan as final.
-    jobs = get_scan_jobs(broker.pk, vhost, queue)
-    job, scan, error = jobs.first(), find_latest_scan(broker.pk, vhost, queue), ""
+    job = get_scan_jobs(broker.pk, vhost, queue).first()
+    scan = find_latest_scan(broker.pk, vhost, queue)
+    error = ""
     try:
         scan = scan and refresh_scan(scan)
     except ScanOutdatedError:
-        return ScanStatus(progress=get_scan_progress(jobs[0]))
+        return ScanStatus(progress=_UPDATING)
     except ScanUnavailableError as unavailable:
         scan, error = None, unavailable.detail
     if job is not None and job.is_automatic and (scan or not job.is_live):
@@ -100,6 +109,8 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
         job = None
     if job is not None and job.is_live:
         return ScanStatus(scan, get_scan_progress(job))
+    if scan and scan.pending:
+        return ScanStatus(scan, _describe_indexing(None, max(0, scan.count - scan.pending), scan.count))
     if job is not None and job.state == JobState.FAILED and clock.now_ms() - (job.ended_ms or 0) < _SHOW_FAILURE_MS:
         error = describe_scan_failure(rights, broker, job)
     return ScanStatus(scan, error=error)
@@ -112,7 +123,7 @@ def _get_archive_status(broker: Broker, vhost: str, queue: str) -> ScanStatus:
     is_current = update_archive_scan(archive)
     scan = find_latest_scan(broker.pk, vhost, queue, is_archive=True)
     if scan is not None and is_outdated(scan):
-        return ScanStatus(progress=ScanProgress(None, "Updating the groups…"), is_archive=True)
+        return ScanStatus(progress=_UPDATING, is_archive=True)
     indexed = scan.count if scan else 0
     if is_current or indexed >= archive.size:
         return ScanStatus(scan, is_archive=True)
@@ -133,7 +144,7 @@ def describe_scan_failure(rights: Rights, broker: Broker, job: Job) -> str:
 
 def get_scan_progress(job: Job) -> ScanProgress:
     """Describe what a scan job is doing."""
-    counts, is_update = job.counts, "scan" in job.params
+    counts = job.counts
     if (
         job.state == JobState.QUEUED
         and clock.now_ms() - max(job.created_ms, get_worker_last_seen() or 0) > _NO_WORKER_MS
@@ -141,14 +152,15 @@ def get_scan_progress(job: Job) -> ScanProgress:
         return ScanProgress(job, "The peek can’t start because no jobs worker is running.")
     if job.asked == JobRequest.CANCEL:
         return ScanProgress(job, "Canceling the peek…")
-    if "total" in counts and counts["analyzed"] == counts["total"]:
-        return ScanProgress(job, "Finding variants and key fields…")
+    if "indexed" in counts:
+        return _describe_indexing(job, counts["indexed"], counts["total"])
     if counts.get("total"):
-        verb = "Updating the groups" if is_update else "Grouping messages"
-        text = f"{verb}: {counts['analyzed']:,} of {counts['total']:,}"
+        text = f"Grouping messages: {counts['analyzed']:,} of {counts['total']:,}"
         return ScanProgress(job, text, 100 * counts["analyzed"] // counts["total"])
-    if is_update:
-        return ScanProgress(job, "Updating the groups…")
     if counts.get("read"):
         return ScanProgress(job, f"Reading the queue: {counts['read']:,} messages so far")
     return ScanProgress(job, "Starting the peek…")
+
+
+def _describe_indexing(job: Job | None, done: int, total: int) -> ScanProgress:
+    return ScanProgress(job, f"Indexing for search: {done:,} of {total:,}", 100 * done // max(1, total))

@@ -4,26 +4,31 @@ import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import islice
 from typing import Final
 
 import numpy as np
+from django.urls import reverse
 
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.jobs.models import Job
 from brokers.messages.content.bodies import format_body
 from brokers.messages.content.grouping import build_failure_group
-from brokers.messages.content.reading import Content, load_content_reader
+from brokers.messages.content.reading import Content, load_queue_reader
+from brokers.messages.content.replay_headers import read_publish_id
+from brokers.messages.index.actions import find_queue_deletion_ms
 from brokers.messages.index.extract import ERROR, summarize_group
 from brokers.messages.index.index import load_index
 from brokers.messages.index.query import match_query
-from brokers.messages.index.records import RemovalKind
-from brokers.messages.index.segments import iter_messages
+from brokers.messages.index.records import Removal, RemovalKind
+from brokers.messages.index.segments import MessageLoader, iter_messages
 from brokers.messages.index.selection import Selection
-from brokers.messages.index.stories import Matches, Step, Stories
+from brokers.messages.index.stories import Copy, Matches, MessageJob, Step, Stories
 from brokers.messages.index.values import load_row_fields, split_words
+from brokers.messages.ledger.ledger import find_send_ms
 from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
-from brokers.messages.models import ArchivedMessage, Scan
+from brokers.messages.models import ArchivedMessage, Reason, Scan, ScanKind
 from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
@@ -40,6 +45,9 @@ LABELS: Final = {
     "put_back": "Put back",
     "gone": "Missing from a later peek",
 }
+_QUEUE_DELETED: Final = "Queue deleted"
+_COPY_KINDS: Final = {Reason.UNDO: "undo", Reason.ARCHIVED: "safety", Reason.EDIT: "edit"}
+_COPY_LABELS: Final = {"undo": "Kept for undo", "safety": "Archived without proof of delivery", "edit": "Edit kept"}
 _GONE: Final = "It expired, was consumed or purged, or a consumer was holding it."
 _PREVIEW_FIELDS: Final = 4
 _COMPARED_FIELDS: Final = 200
@@ -56,14 +64,31 @@ class StoryEvent:
     text: str = ""
     job_id: int | None = None
     url: str = ""
+    title: str = ""
 
     @property
     def label(self) -> str:
-        return LABELS[self.kind]
+        return self.title or LABELS[self.kind]
 
     @property
     def at(self) -> dt.datetime | None:
         return datetime_from_ms(self.at_ms)
+
+
+@dataclass(frozen=True, slots=True)
+class KeptCopy:
+    """`kind` is "undo", "safety" or "edit"."""
+
+    kind: str
+    expires_ms: int | None
+
+    @property
+    def label(self) -> str:
+        return _COPY_LABELS[self.kind]
+
+    @property
+    def expires_at(self) -> dt.datetime | None:
+        return datetime_from_ms(self.expires_ms)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,16 +97,19 @@ class SearchResult:
 
     scan: Scan
     state: str
+    label: str
     digest: str
     group_key: str
     message_id: str
     preview: str
     story: list[StoryEvent]
+    copies: list[KeptCopy]
     url: str
 
     @property
-    def label(self) -> str:
-        return LABELS[self.state]
+    def is_waiting(self) -> bool:
+        """Whether a replay can take the message from its queue or the archive."""
+        return self.state in {"queued", "archived"} and self.scan.kind != ScanKind.COPIES
 
     @property
     def queue_url(self) -> str:
@@ -104,9 +132,14 @@ class Search:
         # The messages that are too large to be searched completely.
         self.cut_count = 0
         self._stories: list[Stories] = []
+        # Each is loaded once, because one page's results share them.
+        self._get_loader = cache(MessageLoader)
+        self._get_reader = cache(load_queue_reader)
+        self._find_deletion_ms = cache(find_queue_deletion_ms)
+        self._get_headline = cache(lambda job: get_replay_result(job, parse_replay_spec(job.params)).headline)
         by_queue = defaultdict(list)
-        for scan in scans:
-            by_queue[scan.broker_id, scan.vhost, scan.queue].append(scan)
+        for scan in sorted(scans, key=lambda scan: ScanKind.values.index(scan.kind)):
+            by_queue[scan.place].append(scan)
         for related in by_queue.values():
             matches = [self._search_scan(scan) for scan in related]
             if any(one.mask.any() for one in matches):
@@ -122,59 +155,108 @@ class Search:
     def __getitem__(self, page: slice) -> list[SearchResult]:
         numbers = self._order[page]
         return [
-            self._build_result(self._stories[queue].get_steps(number - self._starts[queue])[-_MAX_STEPS:])
+            self._build_result(self._stories[queue], number - self._starts[queue])
             for number, queue in zip(numbers, self._starts.searchsorted(numbers, "right") - 1, strict=True)
+        ]
+
+    def list_actionable_matches(self) -> list[Matches]:
+        """Return the matches that are still in their queue or the archive."""
+        return [
+            Matches(one.scan, one.index, one.mask & one.index.remaining_mask)
+            for one in self.matches
+            if one.scan.kind != ScanKind.COPIES
         ]
 
     def list_selections(self) -> list[tuple[Scan, int, str]]:
         """Return each scan that has matches to act on, with their count and their URL."""
-        counts = [(one.scan, int((one.mask & one.index.remaining_mask).sum())) for one in self.matches]
+        counts = [(one.scan, int(one.mask.sum())) for one in self.list_actionable_matches()]
         selection = Selection(query=self.query)
         return [(scan, count, get_scan_messages_url(scan, selection)) for scan, count in counts if count]
 
     def _search_scan(self, scan: Scan) -> Matches:
         index = load_index(scan)
         self.cut_count += int((index.records["is_cut"] & index.remaining_mask).sum())
-        return Matches(scan, index, match_query(scan, index, self.query, np.ones(len(index), np.bool_)))
+        return Matches(scan, index, match_query(scan, index, self.query, index.known_mask & ~index.pending_mask))
 
-    def _build_result(self, steps: Sequence[Step]) -> SearchResult:
-        last, reader, story = steps[-1], load_content_reader(steps[0].scan.queue), list[StoryEvent]()
-        for step in steps:
-            message = next(iter_messages(step.scan, step.index, [step.row]))
-            shown = (
-                _read_content(reader.read(message.raw), self.query)
-                if message.has_content
-                else _read_fields(step, self.query)
-            )
-            story += _describe_step(step, shown.failure, message.archive_id, story[-1].kind if story else "")
-        url = "" if last.removal else get_scan_messages_url(last.scan, Selection(digests=(message.digest,)))
-        state = last.removal.kind.value if last.removal else "archived" if last.scan.is_archive else "queued"
+    def _build_result(self, stories: Stories, number: int) -> SearchResult:
+        steps = stories.get_steps(number)[-_MAX_STEPS:]
+        last = steps[-1]
+        texts = [self._read_step(step) for step in steps]
+        shown = next((text for text in reversed(texts) if text.preview), texts[-1])
+        story: list[StoryEvent] = []
+        for step, text in zip(steps, texts, strict=True):
+            before = story[-1].kind if story else ""
+            story += _describe_arrival(step, text.failure or shown.failure, before)
+            if removal := step.removal:
+                story.append(self._describe_removal(removal, stories.load_job(removal.job_id or 0)))
+        state = last.removal.kind.value if last.removal else "queued" if last.scan.is_peek else "archived"
+        label = LABELS[state]
+        url = "" if last.removal else _get_message_url(last)
+        if state == "queued" and (deleted_ms := self._find_deletion_ms(last.scan)):
+            story.append(StoryEvent("gone", deleted_ms, title=_QUEUE_DELETED))
+            state = "gone"
+            label = _QUEUE_DELETED
+        copies = [KeptCopy(_COPY_KINDS[copy.reason], copy.expires_ms) for step in steps for copy in step.copies]
         return SearchResult(
-            last.scan, state, message.digest, last.group_key, shown.message_id, shown.preview, story, url
+            last.scan, state, label, last.digest, last.group_key, shown.message_id, shown.preview, story, copies, url
         )
 
+    def _read_step(self, step: Step) -> _ShownText:
+        stays: list[Step | Copy] = [step, *step.copies]
+        for stored in stays:
+            message = next(self._get_loader(stored.scan).iter_messages(stored.index, [stored.row]))
+            if message.has_content:
+                return _read_content(self._get_reader(*step.scan.place).read(message.raw), self.query)
+        return _read_fields(step, self.query)
 
-def _describe_step(step: Step, failure: str, archive_id: int | None, before: str) -> Iterator[StoryEvent]:
-    scan = step.scan
-    replays = Job.objects.filter(kind=REPLAY, broker_id=scan.broker_id, params__vhost=scan.vhost)
-    if not before and step.replay_token.isalnum() and (job := replays.filter(params__token=step.replay_token).first()):
-        yield StoryEvent(RemovalKind.REPLAYED, job.created_ms, job.by_whom, job_id=job.pk)
-    if before in {"", RemovalKind.REPLAYED}:
-        url = get_failure_group_url(scan.broker_id, scan.vhost, scan.queue, step.group_key, is_archive=scan.is_archive)
-        kind = "failed_again" if step.replay_token else "failed"
-        yield StoryEvent(kind, step.failed_s * 1000 or None, text=failure, url=url)
-    if archive_id and before != RemovalKind.ARCHIVED:
-        rows = ArchivedMessage.objects.filter(pk=archive_id)
-        for at_ms, by_whom, job_id in rows.values_list("archived_ms", "archived_by", "job"):
-            if job_id and replays.filter(pk=job_id, params__kind="put_back_in_archive"):
-                yield StoryEvent(RemovalKind.PUT_BACK, at_ms, by_whom, job_id=job_id)
-            else:
-                yield StoryEvent(RemovalKind.ARCHIVED, at_ms, by_whom)
-    if removal := step.removal:
+    def _describe_removal(self, removal: Removal, found: MessageJob | None) -> StoryEvent:
         text = _GONE if removal.kind is RemovalKind.GONE else ""
-        if removal.kind is RemovalKind.REPLAYED and (job := replays.filter(pk=removal.job_id or 0).first()):
-            text = get_replay_result(job, parse_replay_spec(job.params)).headline
-        yield StoryEvent(removal.kind, removal.at_ms, removal.by_whom, text, removal.job_id)
+        if removal.kind is RemovalKind.REPLAYED and found:
+            text = self._get_headline(found.job)
+        return StoryEvent(removal.kind, removal.at_ms, removal.by_whom, text, removal.job_id)
+
+
+def _get_message_url(step: Step) -> str:
+    scan = step.scan
+    if scan.kind == ScanKind.COPIES:
+        return reverse("pages:safety_copies", args=[scan.broker_id], query={"vhost": scan.vhost, "name": scan.queue})
+    return get_scan_messages_url(scan, Selection(digests=(step.digest,)))
+
+
+def _describe_arrival(step: Step, failure: str, before: str) -> Iterator[StoryEvent]:
+    """Yield how a step began. `before` is the kind of the story's last event so far."""
+    scan = step.scan
+    if not before and (sent := _describe_earlier_replay(step)):
+        yield sent
+    was_taken_over = step.job is not None and step.job.spec.undo_of is not None
+    if not before or (before == RemovalKind.REPLAYED and not was_taken_over):
+        url = get_failure_group_url(*scan.place, step.group_key, is_archive=scan.is_archive)
+        kind = "failed_again" if step.replay_token else "failed"
+        yield StoryEvent(
+            kind, step.failed_s * 1000 or None, text=failure, url="" if scan.kind == ScanKind.COPIES else url
+        )
+    if step.was_put_back and step.job and before != RemovalKind.PUT_BACK:
+        yield StoryEvent(RemovalKind.PUT_BACK, step.stored_ms, step.job.job.by_whom, job_id=step.job.job.pk)
+    elif scan.is_archive and before != RemovalKind.ARCHIVED:
+        rows = ArchivedMessage.objects.filter(pk=int(step.index.records["origin"][step.row]))
+        for at_ms, by_whom in rows.values_list("archived_ms", "archived_by"):
+            yield StoryEvent(RemovalKind.ARCHIVED, at_ms, by_whom)
+    elif scan.kind == ScanKind.COPIES and step.removal is None and before != RemovalKind.ARCHIVED:
+        yield StoryEvent(RemovalKind.ARCHIVED, step.stored_ms)
+
+
+def _describe_earlier_replay(step: Step) -> StoryEvent | None:
+    """The message names the replay that sent it, but no scan has the stay that this replay ended."""
+    if not step.replay_token.isalnum():
+        return None
+    replays = Job.objects.filter(kind=REPLAY, broker_id=step.scan.broker_id, params__vhost=step.scan.vhost)
+    job = replays.filter(params__token=step.replay_token).first()
+    if job is None:
+        return None
+    raw = next(iter_messages(step.scan, step.index, [step.row])).raw
+    return StoryEvent(
+        RemovalKind.REPLAYED, find_send_ms(job.pk, read_publish_id(raw.properties)), job.by_whom, job_id=job.pk
+    )
 
 
 def _read_content(content: Content, query: str) -> _ShownText:

@@ -14,9 +14,9 @@ from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_place_query, get_failure_group_url
 from brokers.messages.index.index import load_summary
 from brokers.messages.index.selection import SelectedMessages, Selection, select_messages
-from brokers.messages.index.store import ScanUnavailableError, find_latest_scan, get_scan_id, retry_if_rescanned
+from brokers.messages.index.store import ScanUnavailableError, find_latest_scan, retry_if_rescanned
+from brokers.messages.index.upkeep import refresh_scan
 from brokers.messages.index.variants import count_variants
-from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.models import GroupEvent, Scan
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
@@ -153,7 +153,7 @@ def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> 
 
 def get_scan_url(scan: Scan) -> str:
     """Return the URL that lists a scan's groups."""
-    return (get_archive_url if scan.is_archive else build_dead_letters_url)(scan.broker_id, scan.vhost, scan.queue)
+    return (build_dead_letters_url if scan.is_peek else get_archive_url)(*scan.place)
 
 
 def get_scan_messages_url(scan: Scan, selection: Selection) -> str:
@@ -168,4 +168,4 @@ def build_query_params_for_action(scan: Scan, selection: Selection) -> dict[str,
     They include the scan's ID, so that the action leaves out the messages that a rescan adds.
     """
     place = build_place_query(scan.vhost, scan.queue, is_archive=scan.is_archive)
-    return {**place, "scan": str(get_scan_id(scan)), **selection.to_query()}
+    return {**place, "scan": str(scan.revision), **selection.to_query()}

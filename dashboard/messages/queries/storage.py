@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from django.db.models import Sum
 
-from brokers.messages.models import ArchiveSegment, ArchiveSettings
+from brokers.messages.models import ArchiveSegment, ArchiveSettings, Reason
 from brokers.messages.store.damage import get_damaged_segments
 from brokers.messages.store.expiry import list_unreadable_keys
 from brokers.messages.store.space import Space, load_settings, measure_archive_space, measure_undo_space
@@ -22,7 +22,7 @@ class StorageStatus:
 
 
 def load_storage_status() -> StorageStatus:
-    unreadable = ArchiveSegment.objects.filter(key__in=list_unreadable_keys())
+    unreadable = ArchiveSegment.objects.filter(key__in=list_unreadable_keys()).exclude(key__reason=Reason.PEEKED)
     return StorageStatus(
         load_settings(),
         measure_archive_space(),

@@ -1,15 +1,22 @@
 """Lists the scans that a user may read."""
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
 
 from brokers.core import clock
 from brokers.messages.followed.collected import get_collected_queues
-from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
-from brokers.messages.index.upkeep import Archive, ScanOutdatedError, list_archives, update_archive_scan
-from brokers.messages.jobs.peek.job import refresh_scan
-from brokers.messages.models import Scan
+from brokers.messages.index.changes import get_queue_scans
+from brokers.messages.index.store import ScanUnavailableError
+from brokers.messages.index.upkeep import (
+    Archive,
+    ScanOutdatedError,
+    is_outdated,
+    list_archives,
+    refresh_scan,
+    update_archive_scan,
+)
+from brokers.messages.models import Scan, ScanKind
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.collected import get_current_scans
 
@@ -36,6 +43,12 @@ class VisibleScans:
     updating: list[Scan] = field(default_factory=list)
     # Includes the archives that the user can see but not read.
     archives: list[Archive] = field(default_factory=list)
+    # Only for a search: each readable queue that has copies, and their scan if it is usable.
+    copies: dict[Archive, Scan | None] = field(default_factory=dict)
+
+    @property
+    def searchable_scans(self) -> list[Scan]:
+        return [*self.scans, *filter(None, self.copies.values())]
 
     @cached_property
     def collected_ids(self) -> frozenset[int]:
@@ -53,12 +66,14 @@ def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
     for archive in found.archives:
         if rights.has_permission(Permission.PEEK, archive.broker_id, archive.vhost):
             update_archive_scan(archive, may_wait=clock.monotonic() < end)
-    filters = {name: value for name, value in asdict(scope).items() if value not in {None, ""}}
+    kind = None if scope.is_archive is None else ScanKind.choose(is_archive=scope.is_archive)
+    values = {"broker_id": scope.broker_id, "vhost": scope.vhost, "queue": scope.queue, "kind": kind}
+    filters = {name: value for name, value in values.items() if value}
     for scan in get_current_scans().filter(**filters).select_related("broker").order_by("pk"):
         if not rights.has_permission(Permission.PEEK, scan.broker_id, scan.vhost):
             continue
         try:
-            found.scans.append(_refresh_or_reload(scan))
+            found.scans.append(refresh_scan(scan))
         except ScanOutdatedError:
             found.updating.append(scan)
         except ScanUnavailableError:
@@ -66,10 +81,14 @@ def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
     return found
 
 
-def _refresh_or_reload(scan: Scan) -> Scan:
-    try:
-        return refresh_scan(scan)
-    except ScanUnavailableError:
-        if rescanned := get_usable_scans().filter(pk=scan.pk, revision__gt=scan.revision).first():
-            return refresh_scan(rescanned)
-        raise
+def load_searchable_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
+    """Also load the scans of undo copies, safety copies and edits."""
+    found = load_visible_scans(rights, scope)
+    end = clock.monotonic() + _WAIT_S
+    for copies in list_archives(scope.broker_id, scope.vhost, scope.queue, ScanKind.COPIES):
+        if rights.has_permission(Permission.PEEK, copies.broker_id, copies.vhost):
+            update_archive_scan(copies, may_wait=clock.monotonic() < end)
+            scans = get_queue_scans(*copies[:3]).filter(kind=ScanKind.COPIES, revision__gt=0)
+            scan = scans.select_related("broker").first()
+            found.copies[copies] = None if scan is None or is_outdated(scan) else scan
+    return found

@@ -5,7 +5,7 @@ from functools import partial
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import redirect
+from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
@@ -17,7 +17,8 @@ from dashboard.common.confirmations.preview import Preview
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.messages.actions.damage import delete_damaged, preview_deleting_damaged
 from dashboard.messages.actions.erase import describe_erasure
-from dashboard.messages.actions.erase_message import MessageErasure
+from dashboard.messages.actions.erase_message import LastCopiesError, MessageErasure
+from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import read_param
 from dashboard.messages.views.selection_actions import render_action_error
 
@@ -35,7 +36,9 @@ def delete_damaged_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
 def erase_message_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
     actor = get_request_actor(request)
     vhost, queue, digest, query = (read_param(request.GET, name) for name in ("vhost", "name", "digest", "q"))
-    erasure = MessageErasure(actor, get_broker_or_404(actor.rights, broker_id), vhost, queue, digest)
+    chosen = [int(pk) for pk in request.GET.getlist("last_copy") if pk.isdecimal() and len(pk) < 19]
+    last_copies = chosen if "has_chosen" in request.GET else None
+    erasure = MessageErasure(actor, get_broker_or_404(actor.rights, broker_id), vhost, queue, digest, last_copies)
     back_url = reverse("pages:message_search", query={"q": query})
     return confirm_and_erase(request, erasure.preview, lambda consent: describe_erasure(erasure.run(consent)), back_url)
 
@@ -51,6 +54,9 @@ def confirm_and_erase(
         messages.success(request, erase(consent))
     except ConfirmationRequiredError as error:
         return render_confirmation_page(request, error, back_url)
+    except LastCopiesError as error:
+        rows = [(row, datetime_from_ms(row.archived_ms)) for row in error.rows]
+        return render(request, "messages/last_copies.html", {"rows": rows, "back_url": back_url})
     except ActionRefusedError as error:
         return render_action_error(request, "Erase", str(error), back_url)
     return redirect(back_url)

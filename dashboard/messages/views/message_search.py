@@ -45,12 +45,12 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
     broker = None if broker_id is None else get_broker_or_404(actor.rights, broker_id)
     search, visible = search_messages(actor, ScanScope(broker_id, read_param(request.GET, "vhost")), query)
     if "export" in request.GET:
-        exports = [ScanExport(one.scan, one.index, one.mask & one.index.remaining_mask) for one in search.matches]
+        exports = [ScanExport(one.scan, one.index, one.mask) for one in search.list_actionable_matches()]
         back_url = f"{request.path}?{urlencode({'q': query, 'vhost': visible.scope.vhost})}"
         return render_export(request, exports, [("Search", query)], back_url)
     results: Any = search
     selections = search.list_selections()
-    coverage = measure_coverage(actor.rights, visible)
+    coverage = measure_coverage(actor.rights, visible, is_search=True)
     page = Paginator(results, _PAGE_SIZE).get_page(request.GET.get("page"))
     offer_replay = cache(partial(_offer_group_replay, actor.rights, coverage))
     context = {
@@ -61,7 +61,8 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
         "results": [
             (
                 one,
-                offer_replay(one.scan, one.group_key) if one.url else None,
+                _build_replay_url(actor.rights, one.scan, Selection(digests=(one.digest,))) if one.is_waiting else "",
+                offer_replay(one.scan, one.group_key) if one.is_waiting else None,
                 _build_erase_url(actor.rights, one, query),
             )
             for one in page
@@ -83,14 +84,17 @@ def _build_erase_url(rights: Rights, result: SearchResult, query: str) -> str:
     return reverse("pages:erase_message", args=[scan.broker_id], query=values)
 
 
+def _build_replay_url(rights: Rights, scan: Scan, selection: Selection) -> str:
+    actions = get_allowed_actions(rights, scan, selection)
+    return f"{reverse('pages:replay_selection', args=[scan.broker_id])}?{actions.query}" if actions.can_replay else ""
+
+
 def _offer_group_replay(rights: Rights, coverage: Coverage, scan: Scan, key: str) -> _GroupReplay | None:
-    actions = get_allowed_actions(rights, scan, Selection(groups=(key,)))
-    group = scan.groups.filter(group__key=key).first()
-    if not (actions.can_replay and group):
+    url = _build_replay_url(rights, scan, Selection(groups=(key,)))
+    group = scan.groups.filter(group__key=key, count__gt=1).first()
+    if not (url and group):
         return None
-    if coverage.is_backlog_arriving(scan):
-        return _GroupReplay(group.count)
-    return _GroupReplay(group.count, f"{reverse('pages:replay_selection', args=[scan.broker_id])}?{actions.query}")
+    return _GroupReplay(group.count, "" if coverage.is_backlog_arriving(scan) else url)
 
 
 urlpatterns: list[URLPattern] = [

@@ -20,10 +20,11 @@ from brokers.core.text.queue_links import (
     build_queue_url,
     get_failure_group_url,
 )
+from brokers.jobs.models import LIVE
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.followed.collected import is_collected
+from brokers.messages.index.actions import get_last_replay_ms
 from brokers.messages.index.index import load_summary
-from brokers.messages.index.removals import get_last_replay_ms
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.index.store import MAX_MESSAGES, get_scan_jobs, retry_if_rescanned
 from brokers.messages.index.variants import count_variants
@@ -219,14 +220,16 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_safe
 def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Return the progress of a queue's scan for htmx, or refresh the page if the scan has ended."""
+    """Return the progress of a queue's scan for htmx, or refresh the page if it has new groups or has ended."""
     broker, vhost, name = _get_place(request, broker_id)
-    if is_archive_requested(request.GET):
-        progress = get_scan_status(get_request_rights(request), broker, vhost, name, is_archive=True).progress
+    is_archive = is_archive_requested(request.GET)
+    job = None if is_archive else get_scan_jobs(broker.pk, vhost, name).filter(state__in=LIVE).first()
+    if job is None:
+        progress = get_scan_status(get_request_rights(request), broker, vhost, name, is_archive=is_archive).progress
     else:
-        job = get_scan_jobs(broker.pk, vhost, name).first()
-        progress = get_scan_progress(job) if job and job.is_live else None
-    if progress is None:
+        progress = get_scan_progress(job)
+    has_new_groups = job is not None and "indexed" in job.counts and "grouping" in request.GET
+    if progress is None or has_new_groups:
         return build_refresh_response()
     return render(request, "messages/scan_progress_text.html", {"progress": progress})
 
@@ -293,7 +296,7 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         is_archive = None if context["is_collected"] else scan.is_archive
         visible = load_visible_scans(rights, ScanScope(broker.pk, vhost, name, is_archive))
         cut_count = int((index.records["is_cut"] & index.remaining_mask).sum())
-        context |= {"coverage": measure_coverage(rights, visible), "cut_count": cut_count}
+        context |= {"coverage": measure_coverage(rights, visible, is_search=True), "cut_count": cut_count}
     return render(request, "messages/scan_messages.html", context)
 
 

@@ -6,7 +6,8 @@ from contextlib import AbstractContextManager
 from typing import Any, Final, Self
 
 from brokers.core import clock
-from brokers.messages.jobs.peek.job import discard_scans
+from brokers.messages.index.upkeep import discard_scans
+from brokers.messages.models import ScanKind
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.operations.calls import (
     Change,
@@ -108,8 +109,8 @@ class StepRunner:
         self._record_changes_in_audit_log(change, row)
         if step.operation in {"queue.purge", "queue.delete"}:
             # The scan would still show the deleted messages.
-            scans = self.broker.scans.filter(vhost=change.values["vhost"], queue=change.values["name"], is_ready=True)
-            discard_scans(scans.filter(is_archive=False))
+            scans = self.broker.scans.filter(vhost=change.values["vhost"], queue=change.values["name"], revision__gt=0)
+            discard_scans(scans.filter(kind=ScanKind.PEEK))
         return self._mark_audit_step_done(row)
 
     def run_step_catching_errors(

@@ -4,15 +4,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
 
-from django.db.models import Exists, OuterRef, Q
+from django.db.models import Case, Exists, OuterRef, Q, Value, When
 
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.findings.faults import parse_failure_group_id
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.index.index import GroupSummary, load_summary
 from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
-from brokers.messages.jobs.peek.job import refresh_scan
-from brokers.messages.models import Scan, ScanGroup
+from brokers.messages.index.upkeep import refresh_scan
+from brokers.messages.models import Scan, ScanGroup, ScanKind
 from brokers.notifications.text.exceptions import format_exception
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import is_failing_work
@@ -57,7 +57,8 @@ class FailureReader:
             return ()
         place = {"broker_id": first.fault.broker_id, "vhost": first.fault.vhost}
         is_collected = Exists(get_collected_queues().filter(**place, queue=OuterRef("queue")))
-        scans = get_usable_scans().filter(**place, is_archive=is_collected)
+        kind = Case(When(is_collected, then=Value(ScanKind.ARCHIVE.value)), default=Value(ScanKind.PEEK.value))
+        scans = get_usable_scans().filter(**place, kind=kind)
         rows = ScanGroup.objects.filter(scan__in=scans, count__gt=0).select_related("scan", "group")
         rows = rows.order_by("-count", "pk")
         start_ms = since_ms - _LEAD_MS

@@ -10,7 +10,8 @@ from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.core.text import formats
 from brokers.jobs.periodic.backup_results import WARREN_DATA
 from brokers.jobs.periodic.models import BackupResult
-from brokers.messages.models import ArchiveSegment
+from brokers.messages.models import Reason
+from brokers.messages.store.segments import get_segments
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsCopy
 from dashboard.core.config.data_folder import COMMAND
@@ -61,7 +62,7 @@ def _count_messages_at_risk(result: BackupResult, now_ms: int) -> int:
     """These messages are not a fault, because Warren can't see a backup that another tool creates."""
     if result.succeeded_ms and now_ms - result.succeeded_ms < RECENT_DAYS * DAY_MS:
         return 0
-    return int(ArchiveSegment.objects.filter(job_id=None).aggregate(total=Sum("count", default=0))["total"])
+    return int(get_segments(Reason.ARCHIVED).aggregate(total=Sum("count", default=0))["total"])
 
 
 def iter_backup_faults(now_ms: int) -> Iterator[Fault]:

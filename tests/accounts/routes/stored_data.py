@@ -25,7 +25,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.ledger import ledger
-from brokers.messages.models import ArchivedMessage
+from brokers.messages.models import ArchivedMessage, Reason
 from brokers.messages.models.archive import Place
 from brokers.messages.reading.peek.report import PeekedMessage
 from brokers.messages.store.segments import write_segments
@@ -202,7 +202,7 @@ def _store_messages(broker: Broker) -> dict[str, Any]:
     ended = enqueue_replay(broker, VHOST, QUEUE, keeps_undo=True)
     entry = ledger.Entry(bytes.fromhex(message.digest), b"", b"classified-key", 15, False, None)
     ledger.log_message_batch(ended.pk, 0, [entry], bytes([ledger.MessageOutcome.DOUBT]))
-    write_segments(broker.pk, VHOST, QUEUE, [message.raw], job_id=ended.pk, expires_ms=now_ms() + HOUR_MS)
+    write_segments(broker.pk, VHOST, QUEUE, Reason.UNDO, [message.raw], job_id=ended.pk, expires_ms=now_ms() + HOUR_MS)
     Job.objects.filter(pk=ended.pk).update(state=JobState.DONE, ended_ms=now_ms(), counts={"doubt": 1})
     return {
         **dict.fromkeys(("archive/messages", "inbox"), archived),

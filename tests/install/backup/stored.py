@@ -3,7 +3,7 @@
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.ledger.replay_job import build_queue_lock_key
-from brokers.messages.models import ArchiveSegment, Place
+from brokers.messages.models import ArchiveSegment, Place, Reason
 from brokers.messages.store.segments import read_segment, write_segments
 from brokers.messages.store.storage import get_messages_with_content, insert_messages
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -27,7 +27,9 @@ def store_undo(broker: Broker, title: str, *bodies: str, **params: object) -> Jo
         state=JobState.DONE,
         created_ms=now_ms,
     )
-    write_segments(broker.pk, "/", "dead", _build_deliveries(bodies), job_id=job.pk, expires_ms=now_ms + clock.DAY_MS)
+    write_segments(
+        broker.pk, "/", "dead", Reason.UNDO, _build_deliveries(bodies), job_id=job.pk, expires_ms=now_ms + clock.DAY_MS
+    )
     return job
 
 

@@ -14,10 +14,10 @@ from brokers.messages.ledger import ledger
 from brokers.messages.ledger.attachment import Attachment, save_attachment
 from brokers.messages.ledger.spec import Edit
 from brokers.messages.ledger.watch_state import Watch, serialize_watch
-from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place, ReplayEdit
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place, Reason
 from brokers.messages.sending.undo.eviction import UndoSpace
 from brokers.messages.store.contents import erase_messages
-from brokers.messages.store.segments import delete_segments, write_segments
+from brokers.messages.store.segments import delete_segments, get_segments, write_segments
 from brokers.messages.store.space import load_settings, update_settings
 from brokers.messages.store.undo_copies import count_dropped_copies, list_jobs_with_unanswered_copies
 from brokers.messages.store.upkeep import merge_small_segments
@@ -145,7 +145,7 @@ def test_restore_keeps_the_newer_copies_of_a_job_that_dropped_some(shop, backup)
     ArchiveSegment.objects.update(required_acks=2)
     update_settings(undo_limit_bytes=1)
     UndoSpace().evict(1)
-    write_segments(shop.pk, "/", "dead", [RawMessage(b"", b"", b"", b"not acked")], job_id=job.pk)
+    write_segments(shop.pk, "/", "dead", Reason.UNDO, [RawMessage(b"", b"", b"", b"not acked")], job_id=job.pk)
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "replay", "not acked")]
     assert count_dropped_copies(job.pk) == 2
@@ -342,7 +342,7 @@ def test_a_restore_does_not_bring_back_an_erased_edit(shop, backup) -> None:
     run("backup", backup)
     MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex()).run(Consent(expected_messages=2))
     run("restore", backup, "--replace")
-    assert not ReplayEdit.objects.exists()
+    assert not get_segments(Reason.EDIT).exists()
 
 
 def test_a_restore_repairs_damaged_undo_copies_and_leaves_out_the_used_ones(shop, backup) -> None:

@@ -17,8 +17,8 @@ REGISTERED = {f"{field.model}.{field.column}" for field in ENCRYPTED_FIELDS}
 DESTINATIONS = {
     "brokers/notifications/channels/services.py": ["alerts.Channel.sealed"],
     "brokers/messages/cipher.py": ["letters.Scan.sealed_key", "letters.ArchiveKey.sealed_key"],
-    "brokers/messages/ledger/attachment.py": ["letters.ReplayEdit.sealed"],
-    "brokers/messages/migrations/0043_encrypt_archive.py": ["letters.ReplayEdit.sealed"],
+    # A later migration moves these into the store.
+    "brokers/messages/migrations/0043_encrypt_archive.py": ["letters.ArchiveKey.sealed_key"],
     "brokers/jobs/uploads.py": ["jobs.UploadPart.sealed"],
     "brokers/registry/credentials.py": ["registry.Broker.sealed"],
     "brokers/topology/definition_backups.py": ["topology.DefinitionsCopy.sealed"],

@@ -41,7 +41,7 @@ from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.samples import AVRO_FILES, build_descriptor_set, encode_avro_invoice, encode_protobuf_order
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop, replay, run_job_inline
-from tests.support.messages.scans import run_scan_jobs, scan_queue
+from tests.support.messages.scans import index_archives, run_scan_jobs, scan_queue
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -300,7 +300,7 @@ def test_revealing_requires_the_permission_and_a_reason(here: Broker, vhost: str
     )
     client, call = signed_in(trusted), make_api_caller(limited)
     client.get(f"{base}/dead-letters/messages?{planted}")
-    run_scan_jobs()
+    index_archives()
     pages = (
         Page.open(client, f"{base}/dead-letters/messages?{planted}"),
         Page.open(client, f"{base}/archive?{planted}").follow("Browse messages"),

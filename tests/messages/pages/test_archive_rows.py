@@ -8,8 +8,9 @@ import pytest
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.ledger.spec import DeleteSpec, Target
-from brokers.messages.models import ArchiveSegment, ReplayEdit
+from brokers.messages.ledger.attachment import Attachment, save_attachment
+from brokers.messages.ledger.spec import DeleteSpec, Edit, Target
+from brokers.messages.models import ArchiveSegment
 from brokers.messages.reading.delivery_limit import interrupted_reads
 from brokers.messages.store import storage
 from brokers.messages.store.notes import ArchiveNote
@@ -63,7 +64,7 @@ def test_replaying_all_leaves_out_the_copies_of_sent_messages(here: Broker, vhos
         assert row in archive.text
     assert count_messages_by_queue(here.pk) == {(vhost, "dead"): 4}
     groups = Page.open(admin, build_url(here, vhost))
-    assert sum(here.scans.get(is_archive=True).groups.values_list("count", flat=True)) == 4
+    assert sum(here.scans.get(kind="archive").groups.values_list("count", flat=True)) == 4
 
     from_groups = next(url for url in groups.links.values() if "/replay?" in url and "group=" not in url)
     assert Dialog(admin, from_groups).submit().button == "Replay 4 messages"
@@ -80,7 +81,7 @@ def test_replaying_all_leaves_out_the_copies_of_sent_messages(here: Broker, vhos
 
 def test_rows_and_their_links_follow_the_grants(here: Broker, vhost: str, shop: Shop) -> None:
     sent = store_every_kind(here, vhost)
-    ReplayEdit.objects.create(job=sent, sealed=b"")
+    save_attachment(sent, Attachment(edit=Edit(b"", b"edited")))
     viewer = Page.open(signed_in(make_user("viewer", (Role.VIEWER, here, vhost))), "/archive")
     assert viewer.text.count(" Until ") == 6
     assert not {"dead", "Replay dead", "Allow replay…", "Put back…"} & set(viewer.links)
@@ -118,6 +119,6 @@ def test_row_shows_each_reason_and_the_first_expiry() -> None:
 
 def test_edit_is_listed_until_it_is_sent() -> None:
     job = enqueue_replay(make_broker(), "/")
-    ReplayEdit.objects.create(job=job, sealed=b"")
+    save_attachment(job, Attachment(edit=Edit(b"", b"edited")))
     page = Page.open(signed_in(make_user("root", Role.ADMINISTRATOR)), "/archive")
     assert f"Edited for a replay that has no confirm yet. View job {job.pk} Until sent or erased" in page.text

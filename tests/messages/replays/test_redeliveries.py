@@ -8,7 +8,7 @@ import pika
 import pytest
 from django.test import Client
 
-from brokers.messages.jobs.peek.job import refresh_scan
+from brokers.messages.index.upkeep import refresh_scan
 from brokers.messages.models import ArchivedMessage
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role

@@ -14,8 +14,9 @@ from brokers.jobs.models import LIVE, Job, JobAttachment
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.jobs.archive import archiving
-from brokers.messages.models import ArchivedMessage, ReplayEdit, Scan
+from brokers.messages.models import ArchivedMessage, Reason, Scan
 from brokers.messages.reading.consuming import reader
+from brokers.messages.store.segments import get_segments
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
@@ -108,7 +109,7 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
     actions = AuditEntry.objects.filter(outcome="done", action__startswith="letters.").order_by("pk")
     assert [entry.action for entry in actions] == ["letters.replay", "letters.delete", "letters.archive"]
     assert not JobAttachment.objects.exists()
-    assert not ReplayEdit.objects.exists()
+    assert not get_segments(Reason.EDIT).exists()
 
 
 def test_replay_dialog_warns_if_similar_messages_failed_recently(
@@ -215,4 +216,4 @@ def test_edited_message_replaces_the_original(here: Broker, vhost: str, shop: Sh
     ]
     assert "s3cret" not in json.dumps([list(Job.objects.values()), list(AuditEntry.objects.values())], default=str)
     assert not JobAttachment.objects.exists()
-    assert not ReplayEdit.objects.exists()
+    assert not get_segments(Reason.EDIT).exists()

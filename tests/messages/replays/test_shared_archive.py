@@ -7,7 +7,6 @@ from django.db import OperationalError, connection
 
 from brokers.jobs.models import Job
 from brokers.jobs.services import BusyError, cancel_job
-from brokers.messages.index.store import get_scan_id
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.sources.archive_source import ArchiveSource
 from brokers.messages.ledger.replay_job import start_replay
@@ -68,7 +67,7 @@ def test_nothing_waits_for_a_paced_replay(watched_broker, vhost, shop, api, admi
     archive(watched_broker, shop, bodies)
     index_archives()
     request = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "q": "amber", "rate": 1}
-    request |= {"inbox": True, "scan_id": get_scan_id(Scan.objects.get())}
+    request |= {"inbox": True, "scan_id": Scan.objects.get().revision}
     paced = Job.objects.get(pk=api.call("POST", "/replays", request).json()["id"])
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(run_in_thread, paced)

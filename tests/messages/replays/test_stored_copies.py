@@ -1,6 +1,7 @@
 """Damaged segments, and the links between a message's attempts."""
 
 import json
+import re
 
 import pika
 import pytest
@@ -177,7 +178,7 @@ def test_erasing_a_result_covers_every_attempt(watched_broker, vhost, shop, api,
     search = Page.open(admin, "/dead-letters/search", q="customer-77")
     if is_deleted:
         api.call("POST", f"/brokers/{watched_broker.pk}/inbox/discard", {"vhost": vhost, "queue": "dead", "ids": None})
-    assert "Erased 3 copies" in search.follow("Erase…").press("Erase all copies").text
+    assert "Erased 3 copies" in confirm_erasure(search.follow("Erase…"))
     assert not api.call("GET", "/messages/search?q=customer-77").json()["items"]
     assert ArchivedMessage.objects.exclude(segment=None).count() == (not is_deleted)
     for job in Job.objects.filter(params__keeps_undo=True):
@@ -186,7 +187,13 @@ def test_erasing_a_result_covers_every_attempt(watched_broker, vhost, shop, api,
 
 
 def erase(admin, query):
-    return Page.open(admin, "/dead-letters/search", q=query).follow("Erase…").press("Erase all copies").text
+    return confirm_erasure(Page.open(admin, "/dead-letters/search", q=query).follow("Erase…"))
+
+
+def confirm_erasure(dialog):
+    if "Erase the last copy?" in dialog.text:
+        dialog = dialog.submit_query("Continue", last_copy=re.findall(r"last copy of message (\d+)", dialog.text))
+    return dialog.press("Erase all copies").text
 
 
 def list_undo_copies(job):

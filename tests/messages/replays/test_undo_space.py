@@ -10,6 +10,7 @@ from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.spec import DeleteSpec, Target
 from brokers.messages.ledger.state import load_state
 from brokers.messages.ledger.watch_state import Watch, serialize_watch
+from brokers.messages.models import Reason
 from brokers.messages.sending.undo import writer
 from brokers.messages.sending.undo.availability import UndoOffer, forecast_undo_space
 from brokers.messages.store import space, storage
@@ -49,7 +50,14 @@ def store_finished_job(broker, count, *, acked=0, is_deletion=False, is_unanswer
     for number, message in enumerate(build_deliveries(count), 1):
         acks = None if is_deletion else number
         write_segments(
-            broker.pk, "hidden", "secret", [message], job_id=job.pk, expires_ms=expires_ms, required_acks=acks
+            broker.pk,
+            "hidden",
+            "secret",
+            Reason.UNDO,
+            [message],
+            job_id=job.pk,
+            expires_ms=expires_ms,
+            required_acks=acks,
         )
     return job
 

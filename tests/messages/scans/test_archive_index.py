@@ -12,16 +12,15 @@ from brokers.core import clock
 from brokers.core.due_queries import has_rows
 from brokers.jobs.models import Job
 from brokers.messages.content.models import FailureMapping, MaskingRule
-from brokers.messages.index import analysis, arrivals, departures, store, update
-from brokers.messages.index.due_check import CHANGED_ARCHIVES
+from brokers.messages.index import arrivals, departures, mirror, store, update
+from brokers.messages.index.due_check import CHANGED_SCANS
+from brokers.messages.index.erasure import erase_from_scans
 from brokers.messages.index.fields import load_columns, summarize_fields
 from brokers.messages.index.index import load_index
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.selection import Selection, select_messages
-from brokers.messages.index.upkeep import ScanOutdatedError
+from brokers.messages.index.upkeep import ScanOutdatedError, refresh_scan
 from brokers.messages.index.variants import count_variants
-from brokers.messages.jobs.erase.peeks import erase_from_scans
-from brokers.messages.jobs.peek.job import refresh_scan
 from brokers.messages.ledger.spec import DeleteSpec
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
 from brokers.messages.store.contents import erase_messages, read_content
@@ -63,7 +62,8 @@ class Archive:
 def archive(transactional_db, monkeypatch):
     monkeypatch.setattr(arrivals, "SEGMENT_MESSAGES", 4)
     monkeypatch.setattr(arrivals, "BLOCK_SEGMENTS", 2)
-    monkeypatch.setattr(update, "STEP_MESSAGES", 20)
+    for module in (update, mirror):
+        monkeypatch.setattr(module, "STEP_MESSAGES", 20)
     return Archive()
 
 
@@ -151,11 +151,11 @@ def test_interrupted_and_concurrent_steps_index_each_message_once(archive, monke
     with monkeypatch.context() as patch:
         patch.setattr(departures.Departures, "save_events", lambda _: 1 / 0)
         with pytest.raises(ZeroDivisionError):
-            update.run_step(Scan.objects.get())
-    assert has_rows(CHANGED_ARCHIVES, 0)
+            mirror.run_mirror_step(Scan.objects.get())
+    assert has_rows(CHANGED_SCANS, 0)
     archive.index()
     with pytest.raises(store.ScanUnavailableError):
-        update.run_step(slower)
+        mirror.run_mirror_step(slower)
     assert len(load_index(archive.index())) == 3
 
 
@@ -206,7 +206,7 @@ def test_new_settings_hide_the_scan_until_they_are_applied(archive):
 
 
 def test_other_failures_get_their_groups_when_there_is_room(archive, monkeypatch):
-    monkeypatch.setattr(analysis, "MAX_GROUPS", 4)
+    monkeypatch.setattr(arrivals, "MAX_GROUPS", 4)
     ids = archive.add(*[(f"NoisyError: {word}", 1) for word in "abcdef"], ("CardError: declined", 1))
     assert archive.index().groups.get(group__key="other").count == 2
     archive.remove(ids[:4])

@@ -5,12 +5,9 @@ import traceback
 
 import numpy as np
 import pytest
-from msgspec import msgpack
 
 from brokers.messages.index.extract import extract_index_entry
-from brokers.messages.index.fields import FieldCollector, select_distinctive_fields, summarize_fields
-from brokers.messages.index.index import ScanIndex
-from brokers.messages.index.records import RECORD
+from brokers.messages.index.fields import collect_block_columns, select_distinctive_fields, summarize_fields
 from dashboard.messages.queries.histogram import EventMarker, build_histogram
 from dashboard.messages.queries.stack_trace import collapse_library_frames
 from tests.messages.content.samples import build_content_reader, build_sample_message
@@ -80,15 +77,14 @@ def test_histogram_counts_every_failure() -> None:
 
 def test_field_that_distinguishes_a_group_is_found() -> None:
     """One customer causes the last group, in a field that is unique in thousands of earlier messages."""
-    index, inside = ScanIndex(bytearray(3000 * RECORD.itemsize)), np.arange(3000) >= 2900
-    index.records["group"] = inside
+    inside = np.arange(3000) >= 2900
     customers = ["c-7" if inside[row] and row % 10 else f"c-{row}x" for row in range(3000)]
     columns = {"body.customer": customers, "body.id": list(map(str, range(3000))), "body.shop": ["eu"] * 3000}
-    collector = FieldCollector(index)
-    for step in (collector.learn, collector.encode):
-        for rows in (slice(start, start + 250) for start in range(0, 3000, 250)):
-            step(rows, {name: msgpack.encode(dict(enumerate(values[rows]))) for name, values in columns.items()})
-    [field] = select_distinctive_fields(summarize_fields(collector.columns, inside, ~inside))
+    segments = [
+        (rows, {name: dict(enumerate(values[rows])) for name, values in columns.items()})
+        for rows in (slice(start, start + 250) for start in range(0, 3000, 250))
+    ]
+    [field] = select_distinctive_fields(summarize_fields(collect_block_columns(inside, segments), inside, ~inside))
     assert (field.name, [(value.value, value.count) for value in field.values]) == ("body.customer", [("c-7", 90)])
 
 

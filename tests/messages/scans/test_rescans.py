@@ -4,14 +4,16 @@ import random
 
 import pytest
 
-from brokers.messages.index import analysis, draft, upkeep
+from brokers.core import clock
+from brokers.messages.index import arrivals, draft, upkeep
 from brokers.messages.index.index import load_index
-from brokers.messages.index.segments import iter_scanned_messages
+from brokers.messages.index.segments import MessageLoader, iter_scanned_messages
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.ledger.spec import DeleteSpec
-from brokers.messages.models import ArchivedMessage, GroupEvent, Scan
+from brokers.messages.models import ArchiveSegment, GroupEvent, Reason, Scan
+from brokers.messages.store.segments import get_segments
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.dead_letters import replay, run_job_inline
 from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, scan_queue
@@ -24,7 +26,8 @@ def test_rescan_analyzes_only_new_messages(here, vhost, shop):
     scan_queue(here, vhost)
     publish_failures(shop, [("KeyError: 'sku'", 1), ("KeyError: 'sku'", 2)])
     job = run_job_inline(start_scan(here, vhost, "dead", 100, ""))
-    assert job.counts == {"read": 11, "analyzed": 2, "total": 2}
+    assert (job.counts["read"], job.counts["total"]) == (11, 2)
+    assert ArchiveSegment.objects.get().count == 11
     assert sorted(Scan.objects.get().groups.values_list("count", "growth")) == [(2, 2), (3, 0), (6, 0)]
 
 
@@ -39,8 +42,7 @@ def test_open_dialog_survives_a_rescan_and_leaves_new_messages_alone(here, vhost
 
 
 @pytest.mark.slow
-def test_scan_matches_the_queue_after_any_changes(here, vhost, shop, monkeypatch):
-    monkeypatch.setattr(draft, "_MAX_SMALL_SEGMENTS", 3)
+def test_scan_matches_the_queue_after_any_changes(here, vhost, shop):
     shop.take("dead")
     chance, queue, deleted = random.Random(55), [], 0
     for _ in range(25):
@@ -58,32 +60,34 @@ def test_scan_matches_the_queue_after_any_changes(here, vhost, shop, monkeypatch
         else:
             shop.channel.basic_get("dead", auto_ack=True)
         del queue[0]
-    assert len(load_index(scan_queue(here, vhost)).segments) <= 3
+    assert len(load_index(scan_queue(here, vhost)).segments) == 1
     assert sum(GroupEvent.objects.filter(kind="deleted").values_list("count", flat=True)) == deleted
 
 
-def test_removed_messages_are_forgotten_after_a_day(here, vhost, shop):
+def test_removed_messages_are_forgotten_after_a_day(here, vhost, shop, monkeypatch):
     scan_queue(here, vhost)
     archiving.archive_messages(here, vhost, "dead", 4, "sam")
-    Scan.objects.update(scanned_ms=1)
-    ArchivedMessage.objects.update(archived_ms=2)
-    assert len(load_index(scan_queue(here, vhost))) == 5
-    assert scan_queue(here, vhost).chunks.filter(kind="messages").count() == 1
+    now_ms = clock.now_ms
+    for hours in (20, 25):
+        monkeypatch.setattr(clock, "now_ms", lambda hours=hours: now_ms() + hours * clock.HOUR_MS)
+        scan = scan_queue(here, vhost)
+    assert len(load_index(scan)) == 5
+    scan_queue(here, vhost)
+    assert get_segments(Reason.PEEKED).get().count == 5
 
 
 @pytest.mark.parametrize("is_discarded", [False, True])
 def test_rescan_can_be_stopped_during_its_analysis(here, vhost, shop, admin, monkeypatch, is_discarded):
     scan_queue(here, vhost)
     publish_failures(shop, [("Timeout", 1)])
-    write_entries = analysis.write_entries
 
-    def stop_and_write(*arguments):
+    def stop_and_load(scan):
         page = Page.open(admin, build_queue_url(here, vhost))
         page.follow("Discard copies…").press("Discard copies") if is_discarded else page.press("Cancel")
-        write_entries(*arguments)
+        return MessageLoader(scan)
 
     with monkeypatch.context() as patch:
-        patch.setattr(analysis, "write_entries", stop_and_write)
+        patch.setattr(draft, "MessageLoader", stop_and_load)
         patch.setattr("brokers.jobs.running_job.SYNC_S", 0)
         job = run_job_inline(start_scan(here, vhost, "dead", 100, "maya"))
     assert job.detail == ("The copies were discarded." if is_discarded else "The job was canceled.")
@@ -110,7 +114,7 @@ def test_variant_is_refused_if_a_rescan_changed_its_messages(here, vhost, shop, 
 
 
 def test_new_exception_gets_a_group_beyond_the_limit(here, vhost, shop, monkeypatch):
-    monkeypatch.setattr(analysis, "MAX_GROUPS", 4)
+    monkeypatch.setattr(arrivals, "MAX_GROUPS", 4)
     for errors in (["a", "b", "c"], ["d", "e"]):
         publish_failures(shop, [(f"NoisyError: {error}", 1) for error in errors])
         scan_queue(here, vhost)

@@ -6,16 +6,19 @@ from io import StringIO
 import pytest
 from cryptography.fernet import Fernet
 from django.core.management import call_command
+from django.db.models import Sum
 from pytest_django import Settings
 
 from brokers.jobs import worker
 from brokers.jobs.models import Job
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.index import analysis, store
+from brokers.messages.index import arrivals, store, update
+from brokers.messages.index.group_rows import OTHER
 from brokers.messages.index.selection import Selection, select_messages
-from brokers.messages.jobs.peek.job import delete_old_scans, refresh_scan, start_scan
+from brokers.messages.index.upkeep import refresh_scan
+from brokers.messages.jobs.peek.job import delete_old_scans, start_scan
 from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec
-from brokers.messages.models import FailureGroup, Scan, ScanChunk, ScanGroup
+from brokers.messages.models import ArchiveKey, ArchiveSegment, FailureGroup, Scan, ScanChunk, ScanGroup
 from brokers.registry.models import Broker
 from tests.messages.pages.conftest import register_queue
 from tests.support.messages.dead_letters import Shop, replay, run_job_inline
@@ -29,7 +32,9 @@ def test_content_is_encrypted_and_survives_key_rotation(
 ) -> None:
     scan = scan_queue(here, vhost)
     sealed = [
-        bytes(value) for model in (ScanChunk, ScanGroup) for value in model.objects.values_list("sealed", flat=True)
+        bytes(value)
+        for model in (ArchiveSegment, ScanChunk, ScanGroup)
+        for value in model.objects.values_list("sealed", flat=True)
     ]
     zstd_magic = b"\x28\xb5\x2f\xfd"
     assert not [value for value in sealed if b"order" in value or zstd_magic in value[:16]]
@@ -52,6 +57,7 @@ def test_expired_scan_is_deleted_but_its_history_remains(here: Broker, vhost: st
     assert store.find_latest_scan(here.pk, vhost, "dead") is None
     delete_old_scans()
     assert not ScanChunk.objects.exists()
+    assert not ArchiveKey.objects.exists()
     assert list(FailureGroup.objects.exclude(events=None).values_list("events__kind", "events__count")) == [
         ("deleted", 1)
     ]
@@ -61,16 +67,17 @@ def test_scan_storage_respects_size_limits(
     here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(store, "MAX_SCAN_BYTES", 1)
-    monkeypatch.setattr(analysis, "MAX_GROUPS", 1)
+    monkeypatch.setattr(arrivals, "MAX_GROUPS", 1)
     for body in (b"x" * (MAX_BYTES + 9), b"beyond the limit"):
         shop.channel.basic_publish("", "dead", body)
     scan = scan_queue(here, vhost)
     assert (scan.count, scan.depth, shop.count("dead")) == (10, 11, 11)
     assert "stores at most" in scan.limit_reason
     assert [(one.is_body_truncated, one.size) for one in read_messages(scan, [10])] == [(True, MAX_BYTES + 9)]
-    assert select_messages(scan, Selection(groups=(analysis.OTHER,))).count == 4
+    assert select_messages(scan, Selection(groups=(OTHER,))).count == 4
 
-    monkeypatch.setattr(store, "MAX_TOTAL_BYTES", scan.stored_bytes)
+    content_bytes = ArchiveSegment.objects.aggregate(size=Sum("stored_bytes"))["size"]
+    monkeypatch.setattr(store, "MAX_TOTAL_BYTES", scan.stored_bytes + content_bytes)
     scan_queue(here, vhost, "work")
     assert list(Scan.objects.values_list("queue", flat=True)) == ["work"]
 
@@ -101,8 +108,8 @@ def test_interrupted_scan_does_not_read_the_queue_twice(
     here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     job, ending = start_scan(here, vhost, "dead", 100, "maya"), threading.Event()
-    load_reader = analysis.load_queue_reader
-    monkeypatch.setattr(analysis, "load_queue_reader", lambda *place: ending.set() or load_reader(*place))
+    load_reader = update.load_queue_reader
+    monkeypatch.setattr(update, "load_queue_reader", lambda *place: ending.set() or load_reader(*place))
     lease = worker._acquire_job_lease(job.pk)
     assert lease is not None
     worker.run_job(job.pk, lease, ending)

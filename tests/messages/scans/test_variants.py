@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.index.variants import VariantFinder
+from brokers.messages.index.variants import VariantFinder, hide_words
 from brokers.messages.jobs.archive import archiving
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.scans import publish_failures, run_replay_job, scan_queue
@@ -15,9 +15,10 @@ from tests.support.warren.pages import Page
 
 
 def find_variants(texts):
-    finder, errors = VariantFinder(1), [(0, text) for text in texts]
-    finder.learn(errors)
-    return Counter(finder.variants[0][number] for number in finder.assign(errors))
+    finder = VariantFinder()
+    finder.learn((0, text) for text in texts)
+    hidden = finder.choose_hidden_words().get(0, {})
+    return Counter(hide_words(text, hidden) for text in texts)
 
 
 def test_codes_split_a_group_but_ids_do_not():

@@ -13,7 +13,7 @@ from brokers.messages.errors import ArchiveFullError, MessageGoneError
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.replay_job import start_replay
 from brokers.messages.ledger.spec import ReplaySpec
-from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place, Reason
 from brokers.messages.store import safety_copies, segments, space, storage, upkeep
 from brokers.messages.store.contents import erase_messages, load_contents, read_content
 from brokers.polling.disk import DiskSpace
@@ -73,7 +73,9 @@ def test_100_days_of_single_arrivals_leave_no_clutter(shop, set_day):
         archive_bodies(shop, [b"kept"])
         erase_messages(ROWS.filter(pk__in=archive_bodies(shop, [b"sent"])), Place.REPLAYED)
         expires_ms = clock.now_ms() + 7 * clock.DAY_MS
-        segments.write_segments(shop.pk, "/", "dead", make_deliveries([b"undo"]), job_id=1, expires_ms=expires_ms)
+        segments.write_segments(
+            shop.pk, "/", "dead", Reason.UNDO, make_deliveries([b"undo"]), job_id=1, expires_ms=expires_ms
+        )
         upkeep.maintain_archive()
     assert list_segment_bodies() == [b"kept"] * 20 + [b"undo"] * 2
     assert ArchiveSegment.objects.filter(job_id=None).count() == 1

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import msgspec
 from allauth.mfa.adapter import get_adapter
 from allauth.mfa.models import Authenticator
 from allauth.mfa.recovery_codes.internal.auth import RecoveryCodes
@@ -11,11 +12,14 @@ from brokers.alerts.models import Channel
 from brokers.core import clock
 from brokers.jobs import uploads
 from brokers.jobs.models import Job, JobState
+from brokers.messages.identity import hash_message
 from brokers.messages.index import store
+from brokers.messages.index.draft import Draft, DraftBuilder, Read, apply_draft
+from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.ledger.attachment import Attachment, save_attachment
-from brokers.messages.ledger.spec import Edit
-from brokers.messages.models import ArchiveSegment, ReplayEdit, Scan, ScanChunk
-from brokers.messages.store.segments import read_segment, write_segments
+from brokers.messages.ledger.spec import Edit, ReplaySpec, serialize_replay_spec
+from brokers.messages.models import Reason, Scan, ScanChunk
+from brokers.messages.store.segments import get_segments, read_segment, write_segments
 from brokers.messages.store.storage import insert_messages
 from brokers.notifications.channels.services import create_channel, decrypt_settings
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -54,15 +58,24 @@ def write_encrypted_values(broker: Broker, user: User, entry: AuditEntry) -> Non
     )
     scan = store.create_scan(broker, "/", "orders.dlq", user.username)
     message = RawMessage(b"shop", b"orders", body=b"\x00\xffbody")
-    store.write_chunk(scan, ScanChunk.Kind.MESSAGES, [store.StoredMessage(1, "digest", message, len(message.body))])
+    builder = DraftBuilder(scan)
+    builder.add(message, hash_message(message), None)
+    builder.save(Read(clock.now_ms(), user.username, 1, 1))
+    apply_draft(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), lambda *_: None)
 
 
 def write_stored_messages(broker: Broker) -> None:
     """Store an archived message, an undo copy and an edited message."""
     message = Delivery(1, False, b"shop", b"orders", b"\0\0", b"\x00\xffbody")
     insert_messages(broker, "/", "orders.dlq", [message], "ann")
-    job = Job.objects.create(kind="replay", broker=broker, state=JobState.DONE, created_ms=clock.now_ms())
-    write_segments(broker.pk, "/", "orders.dlq", [message], job_id=job.pk, expires_ms=2**50)
+    job = Job.objects.create(
+        kind="replay",
+        broker=broker,
+        params=serialize_replay_spec(ReplaySpec("/", "orders.dlq")),
+        state=JobState.DONE,
+        created_ms=clock.now_ms(),
+    )
+    write_segments(broker.pk, "/", "orders.dlq", Reason.UNDO, [message], job_id=job.pk, expires_ms=2**50)
     save_attachment(job, Attachment(edit=Edit(b"\0\0", b"edited")))
 
 
@@ -77,17 +90,20 @@ def read_encrypted_values() -> dict[str, dict[int, Any]]:
         "second_factors": (Authenticator, _read_second_factor),
         "refresh_tokens": (Identity, lambda row: get_fernet().decrypt(bytes(row.sealed_refresh_token)).decode()),
         "scans": (Scan, _read_scan),
-        "stored_messages": (ArchiveSegment, lambda row: read_segment(row.pk)),
-        "edits": (ReplayEdit, lambda row: get_fernet().decrypt(bytes(row.sealed))),
     }
-    return {name: {row.pk: read(row) for row in model.objects.all()} for name, (model, read) in readers.items()}
+    values = {name: {row.pk: read(row) for row in model.objects.all()} for name, (model, read) in readers.items()}
+    kept = get_segments(Reason.ARCHIVED, Reason.UNDO).values_list("pk", flat=True)
+    edits = {row.job_id: read_segment(row.pk)[0] for row in get_segments(Reason.EDIT)}
+    return values | {
+        "stored_messages": {pk: read_segment(pk) for pk in kept},
+        "edits": {
+            pk: msgspec.msgpack.encode(Attachment(edit=Edit(one.properties, one.body))) for pk, one in edits.items()
+        },
+    }
 
 
-def _read_scan(row: Scan) -> list[list[tuple[object, ...]]]:
-    """Return the fields that format 4 stores for each message."""
-    chunks = row.chunks.filter(kind=ScanChunk.Kind.MESSAGES).order_by("first")
-    segments = (store.decrypt_value(row, chunk.sealed, list[store.StoredMessage]) for chunk in chunks)
-    return [[(one.position, one.digest, one.raw, one.size, one.delivery_count) for one in found] for found in segments]
+def _read_scan(row: Scan) -> list[tuple[object, ...]]:
+    return [(one.position, one.digest, one.raw, one.size, one.delivery_count) for one in iter_scanned_messages(row)]
 
 
 def _read_second_factor(row: Authenticator) -> str | list[str]:

@@ -9,10 +9,10 @@ import pika
 from brokers.core.due_queries import has_rows
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.index import store
-from brokers.messages.index.due_check import CHANGED_ARCHIVES
+from brokers.messages.index.due_check import CHANGED_SCANS
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.store import SCAN
-from brokers.messages.index.upkeep import index_changed_archives
+from brokers.messages.index.upkeep import index_changed_scans
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.models import Scan
 from brokers.registry.models import Broker
@@ -53,8 +53,8 @@ def run_scan_jobs() -> list[Job]:
 def index_archives() -> None:
     """Run the periodic task that updates the archives' scans until it is no longer due."""
     for _ in range(20):
-        index_changed_archives()
-        if not has_rows(CHANGED_ARCHIVES, 0):
+        index_changed_scans()
+        if not has_rows(CHANGED_SCANS, 0):
             return
     raise AssertionError("An archive can't be indexed. See the log.")
 

@@ -90,6 +90,7 @@ class ModelConnection:
 
     where, blocked = "the model", ""
     timeout = 10.0
+    frame_max = 131_072
 
     def __init__(self, broker):
         self.broker = broker

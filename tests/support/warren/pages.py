@@ -105,6 +105,11 @@ class Page:
             self.client.post(address, sent, follow=True, headers={"Referer": f"http://testserver{self.address}"})
         )
 
+    def submit_query(self, button: str, **entered: Any) -> Page:
+        """Like `press`, for a form with the method GET."""
+        address = urljoin(self.address, self._buttons[button][0].action)
+        return Page.open(self.client, address, **{**self.fields(button), **entered})
+
 
 class _Form:
     def __init__(self, action: str) -> None:

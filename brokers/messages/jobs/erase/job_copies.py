@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 from brokers.jobs.models import Job, JobAttachment
 from brokers.messages.errors import ReplayError
-from brokers.messages.jobs.erase.peeks import erase_from_scans
+from brokers.messages.index.erasure import erase_from_scans
 from brokers.messages.ledger import ledger
+from brokers.messages.ledger.attachment import delete_attachments, get_edit_segments
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
-from brokers.messages.models import ReplayEdit
 from brokers.messages.store.safety_copies import delete_safety_copies, get_safety_copies
 from brokers.messages.store.segments import delete_segments
 from brokers.messages.store.undo_copies import get_undo_segments, summarize_undo_copies
@@ -52,7 +52,7 @@ def count_copies(job_ids: Sequence[int]) -> CopyCounts:
     return CopyCounts(
         summarize_undo_copies(*job_ids).count,
         get_safety_copies().filter(job__in=job_ids).count(),
-        ReplayEdit.objects.filter(job__in=job_ids).count() + JobAttachment.objects.filter(job__in=job_ids).count(),
+        get_edit_segments(job_ids).count() + JobAttachment.objects.filter(job__in=job_ids).count(),
     )
 
 
@@ -66,8 +66,7 @@ def erase_copies(job: Job) -> None:
     if job.broker_id is not None:
         erase_from_scans(job.broker_id, spec.vhost, spec.queue, digests)
     delete_safety_copies(safety_copies)
-    ReplayEdit.objects.filter(job__in=job_ids).delete()
-    JobAttachment.objects.filter(job__in=job_ids).delete()
+    delete_attachments(job_ids)
     delete_segments(get_undo_segments(*job_ids))
     if list_jobs_to_erase(job) != job_ids:
         raise ReplayError("Another job took some of the copies in the meantime. Erase them again.")

@@ -1,7 +1,7 @@
 """Finds and erases everything that Warren has stored of one message, through all its attempts in a vhost."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import numpy as np
 from django.db import transaction
@@ -12,14 +12,16 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages.content.replay_headers import read_replay_key
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message, hash_original_body
+from brokers.messages.index.actions import find_queue_deletion_ms
 from brokers.messages.index.attempts import iter_scanned_failures, load_failure_ids
+from brokers.messages.index.erasure import erase_from_scans
 from brokers.messages.index.index import load_index
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.stories import Matches, Stories
-from brokers.messages.jobs.erase.peeks import erase_from_scans
 from brokers.messages.ledger import ledger
+from brokers.messages.ledger.attachment import get_edit_segments
 from brokers.messages.ledger.spec import REPLAY
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place, ReplayEdit, Scan
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place, Reason, Scan
 from brokers.messages.store import segments
 from brokers.messages.store.contents import ERASED, erase_messages, load_contents, read_content
 from brokers.messages.store.safety_copies import get_safety_copies
@@ -48,7 +50,9 @@ class _Attempts:
         self._add_story([_match(scan, {digest}) for scan in scans if scan.queue == queue], digest)
         # A job whose copies were used can still link two attempts.
         is_recent = ~Q(ended_ms__lt=clock.now_ms() - KEPT_MS - clock.DAY_MS)
-        has_copies = Q(pk__in=get_safety_copies().values("job")) | Q(pk__in=ReplayEdit.objects.values("job"))
+        has_copies = Q(pk__in=get_safety_copies().values("job")) | Q(
+            pk__in=segments.get_segments(Reason.EDIT).values("job_id")
+        )
         has_copies |= Q(pk__in=get_ids_of_jobs_with_copies())
         jobs = list(replays.filter(is_recent | has_copies))
         failure_ids = {job: load_failure_ids(job.pk) for job in jobs if job.params["queue"] == queue}
@@ -69,6 +73,11 @@ class _Attempts:
         for number in range(len(stories.failed_s)):
             steps = stories.get_steps(number)
             self.equal.update(bytes.fromhex(step.digest) for step in steps)
+            for step in steps:
+                if step.job and step.own_reason is Reason.EDIT:
+                    # An edit is an attempt of the message that it replaces.
+                    self.equal.update(originals := list(map(bytes.fromhex, step.job.spec.select.digests)))
+                    self.digests.update(originals)
             tokens = {step.replay_token for step in steps if step.digest == digest.hex()}
             for step in steps:
                 if step.replay_token in tokens:
@@ -99,7 +108,7 @@ class _Attempts:
 
 def _match(scan: Scan, digests: set[bytes]) -> Matches:
     index = load_index(scan)
-    return Matches(scan, index, np.array([one in digests for one in index.records["digest"].tolist()], bool))
+    return Matches(scan, index, index.build_mask_for_twins(digests))
 
 
 class MessageCopies:
@@ -117,19 +126,24 @@ class MessageCopies:
         self._queues = self._list_idle_queues()
         # The segment ID and slot of each undo copy.
         self.undo_copies = {job: slots for job in self._jobs if (slots := self._find_undo_copies(job))}
-        self.edits = ReplayEdit.objects.filter(job__in=self._jobs)
+        self.edits = get_edit_segments([job.pk for job in self._jobs])
         stored = self._get_rows(self._digests).filter(place__in=WITH_CONTENT).values_list("pk", flat=True)
+        # The store has the only copy of these, and they still wait for a replay.
         self.archived = ArchivedMessage.objects.filter(pk__in=list(stored))
         if len(load_contents(self.archived.all(), skips_damaged=True)) < len(stored):
             raise ReplayError("A copy of this message is damaged. Delete the damaged messages under Problems first.")
 
-    def erase(self, by_whom: str) -> None:
-        """Call this outside a transaction. The scans come last, so that a search still finds an unfinished erasure."""
+    def erase(self, by_whom: str, last_copies: Collection[int]) -> None:
+        """Erase the copies, but of the `archived` ones only those with these IDs. Call this outside a transaction.
+
+        The scans come last, so that a search still finds an unfinished erasure.
+        """
         for job in self._jobs:
             if job in self.undo_copies or job.params.get("is_edited"):
                 _erase_undo_copies(job.pk, self.undo_copies.get(job, []))
-        self.edits.delete()
-        erase_messages(self.archived, Place.DISCARDED, by_whom, only_from=[Place.HERE, Place.COPY], job=None)
+        segments.delete_segments(self.edits)
+        confirmed = self.archived.filter(pk__in=last_copies)
+        erase_messages(confirmed, Place.DISCARDED, by_whom, only_from=[Place.HERE, Place.COPY], job=None)
         self._get_rows(self._digests).exclude(place__in=WITH_CONTENT).update(note=ERASED)
         if self._replays.filter(pk__gt=self._last_job_id, params__queue__in=self._queues).exists():
             raise ReplayError("A job started meanwhile, and may have a copy. Erase the message again when it ends.")
@@ -158,7 +172,8 @@ class MessageCopies:
         """Return the queues that the message has been in. Raises ReplayError if it is still queued, or in use."""
         queues = {job.params["queue"] for job in self._jobs}
         for one in (_match(scan, self._digests) for scan in self._scans):
-            if not one.scan.is_archive and (one.mask & one.index.remaining_mask).any():
+            is_queued = one.scan.is_peek and (one.mask & one.index.remaining_mask).any()
+            if is_queued and not find_queue_deletion_ms(one.scan):
                 raise ReplayError(f"The message is still in {one.scan.queue}. Delete it there, and then erase it.")
             if one.mask.any():
                 queues.add(one.scan.queue)
@@ -176,11 +191,7 @@ class MessageCopies:
 @transaction.atomic
 def _erase_undo_copies(job_id: int, copies: list[tuple[int, int]]) -> None:
     job = Job.objects.select_for_update().get(pk=job_id)
-    slots: defaultdict[int, list[int]] = defaultdict(list)
-    for segment_id, slot in copies:
-        slots[segment_id].append(slot)
-    for segment_id, erased in slots.items():
-        segments.erase_slots(segment_id, erased)
+    segments.erase_positions(copies)
     # This tells a restore that the backup's copies and edit are outdated.
     job.counts["erased"] = job.counts.get("erased", 0) + len(copies)
     job.save(update_fields=["counts"])

@@ -1,11 +1,10 @@
-"""Runs scan jobs and keeps stored scans up to date."""
+"""Runs the job that peeks at a queue: it reads the messages, groups them, and then makes them searchable."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final
 
 from django.db import IntegrityError
-from django.db.models import Exists, OuterRef, QuerySet
+from django.db.models import Exists, OuterRef, Sum
 
 from brokers.core import clock
 from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
@@ -14,69 +13,39 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.messages.index import store
-from brokers.messages.index.analysis import analyze_scan
-from brokers.messages.index.draft import Draft, get_next_revision
-from brokers.messages.index.index import load_index
+from brokers.messages.index.actions import apply_actions
+from brokers.messages.index.draft import Draft, apply_draft
 from brokers.messages.index.regrouping import has_outdated_sources
-from brokers.messages.index.removals import exclude_removed_messages_from_scan
 from brokers.messages.index.signals import queue_scanned
-from brokers.messages.index.store import SCAN, build_scan_lock_key, get_scan_jobs
-from brokers.messages.index.upkeep import ScanOutdatedError, is_outdated, refresh_archive_scan
+from brokers.messages.index.store import SCAN
+from brokers.messages.index.update import Update
+from brokers.messages.index.upkeep import discard_scans, is_outdated, try_step
 from brokers.messages.jobs.peek.sources import QueueRead, draft_queue_scan
-from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, ScanGroup
+from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, ScanGroup, ScanKind
 from brokers.messages.sending.watch.results import classify_arrivals_in_scan
+from brokers.messages.store.segments import can_decrypt, get_queue_keys
 from brokers.registry.models import Broker
 from brokers.topology.stored import refresh_stored_topology
-
-# After a failed analysis, requests don't start another one for this long.
-_RETRY_MS: Final = 60_000
 
 
 def start_scan(
     broker: Broker, vhost: str, queue: str, limit: int, by_whom: str, *, allow_policy: bool | None = None, **params: int
 ) -> Job:
-    """Queue a scan of up to `limit` messages. Raises BusyError if the queue is already being scanned."""
+    """Queue a peek at up to `limit` messages. Raises BusyError if the queue already has one."""
     if allow_policy is not None:
         params["allow_policy"] = allow_policy
-    return _enqueue_scan_job(broker, vhost, queue, by_whom, limit=min(limit, store.MAX_MESSAGES), **params)
-
-
-def refresh_scan(scan: Scan) -> Scan:
-    """Update a scan to leave out messages that Warren has since removed from the queue.
-
-    Call this before showing any of the scan's data. If the masking rules or schemas have changed, it starts a new
-    analysis and raises ScanOutdatedError. Raises ScanUnavailableError if the scan can't be used at all.
-    """
-    if not store.can_decrypt(scan):
-        raise store.ScanUnavailableError("These copies were encrypted with a key that is no longer in the key list.")
-    if scan.is_archive:
-        if not refresh_archive_scan(scan):
-            raise ScanOutdatedError
-        return scan
-    if is_outdated(scan):
-        last = get_scan_jobs(scan.broker_id, scan.vhost, scan.queue).first()
-        if (
-            last
-            and last.state == JobState.FAILED
-            and "scan" in last.params
-            and clock.now_ms() - last.created_ms < _RETRY_MS
-        ):
-            raise store.ScanUnavailableError(
-                "Warren could not update these groups for its current version and message settings."
-            )
-        with suppress(jobs.BusyError):
-            _enqueue_scan_job(scan.broker, scan.vhost, scan.queue, "", scan=scan.pk)
-        raise ScanOutdatedError
-    exclude_removed_messages_from_scan(scan)
-    return scan
-
-
-def discard_scans(scans: QuerySet[Scan]) -> None:
-    """Delete scans, after updating the failure history with any messages that Warren removed from the queue."""
-    for scan in scans.filter(is_ready=True, is_archive=False):
-        with suppress(store.ScanUnavailableError):
-            exclude_removed_messages_from_scan(scan)
-    store.delete_scans(scans)
+    source = store.build_scan_lock_key(broker.pk, vhost, queue)
+    for paused in Job.objects.filter(kind=SCAN, source=source, state=JobState.PAUSED):
+        with suppress(jobs.JobEndedError):
+            jobs.cancel_job(paused.pk)
+    return jobs.create_job(
+        SCAN,
+        title=f"Peek at {queue}",
+        source=source,
+        broker=broker,
+        params={"vhost": vhost, "queue": queue, "limit": min(limit, store.MAX_MESSAGES), **params},
+        by_whom=by_whom,
+    )
 
 
 def delete_old_scans() -> None:
@@ -95,40 +64,76 @@ def delete_old_scans() -> None:
 
 
 def run_scan(running: RunningJob, read: QueueRead) -> None:
-    """Run a scan job, which reads the messages of a queue and analyzes the new ones.
-
-    If the job's parameters name an existing scan, only the analysis is repeated.
-    """
     broker = running.job.broker
     if broker is None:
         raise JobFailedError("The broker was removed.")
-    if "scan" in running.params:
-        for outdated in broker.scans.filter(pk=running.params["scan"], is_ready=True, is_archive=False):
-            with _stop_if_discarded(outdated, running):
-                index = load_index(outdated, with_recent_removals=False)
-                index.revision = get_next_revision(outdated, running)
-                index.reads[index.revision] = outdated.scanned_ms or 0
-                analyze_scan(outdated, Draft(index), running)
-                exclude_removed_messages_from_scan(outdated)
-        return
     # Each read of a queue can count toward a delivery limit, so a resumed job doesn't repeat it.
     is_resumed = "scan" in running.progress
     scan = broker.scans.filter(pk=running.progress["scan"]).first() if is_resumed else _open_scan(running, broker)
-    if scan is None or (is_resumed and not scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).exists()):
+    if scan is None or (is_resumed and not _has_finished_read(scan, running.job)):
         raise JobFailedError("The peek was interrupted. The messages are still in the queue.")
     with _stop_if_discarded(scan, running):
         if not is_resumed:
-            store.write_chunk(scan, ScanChunk.Kind.DRAFT, draft_queue_scan(scan, running, read))
-        refresh_stored_topology(broker, scan.vhost, only_if_missing=running.job.is_automatic)
-        if has_outdated_sources(scan):
-            scan.version = ""  # analyze all messages again
-        analyze_scan(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), running)
+            _retry_if_updated(scan, lambda: _prepare_for_read(scan, running))
+            draft_queue_scan(scan, running, read)
+        if scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).exists():
+            refresh_stored_topology(broker, scan.vhost, only_if_missing=running.job.is_automatic)
+            _retry_if_updated(scan, lambda: _group_messages(scan, running))
         classify_arrivals_in_scan(scan)
         queue_scanned.send(Scan, scan=scan, job=running.job)
-        exclude_removed_messages_from_scan(scan)
         archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
         running.detail = f"Grouped {format_count_with_noun(scan.count, 'message')}.{archived}"
+        _index_messages(scan, running)
     _enforce_storage_limit()
+
+
+def _has_finished_read(scan: Scan, job: Job) -> bool:
+    return (scan.scanned_ms or 0) >= job.created_ms or scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).exists()
+
+
+def _prepare_for_read(scan: Scan, running: RunningJob) -> None:
+    """Only messages that are in the queue may be matched with the read, and only current groups be compared."""
+    while scan.revision and not apply_actions(scan):
+        running.raise_if_stop_requested()
+    while scan.revision and is_outdated(scan):
+        running.raise_if_stop_requested()
+        if try_step(scan) is None:
+            raise store.ScanUnavailableError
+
+
+def _group_messages(scan: Scan, running: RunningJob) -> None:
+    def report_progress(done: int, total: int) -> None:
+        running.save_progress(counts={"analyzed": done, "total": total})
+        running.raise_if_stop_requested()
+
+    if has_outdated_sources(scan):
+        Update(scan).mark_outdated()
+    # A replay may have ended while the read was waiting for the queue.
+    _prepare_for_read(scan, running)
+    apply_draft(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), report_progress)
+
+
+def _index_messages(scan: Scan, running: RunningJob) -> None:
+    while True:
+        if scan.pending:
+            running.save_progress(counts={"indexed": max(0, scan.count - scan.pending), "total": scan.count})
+        running.raise_if_stop_requested()
+        is_finished = try_step(scan)
+        if is_finished:
+            return
+        if is_finished is None:
+            store.reload_scan(scan)
+
+
+def _retry_if_updated(scan: Scan, step: Callable[[], None]) -> None:
+    """A request or an erasure can commit a revision at any time."""
+    while True:
+        store.reload_scan(scan)
+        try:
+            return step()
+        except store.ScanUnavailableError:
+            if Scan.objects.filter(pk=scan.pk, revision=scan.revision).exists():
+                raise
 
 
 @contextmanager
@@ -147,8 +152,8 @@ def _open_scan(running: RunningJob, broker: Broker) -> Scan:
     vhost = running.params["vhost"]
     queue = running.params["queue"]
     scan = store.find_latest_scan(broker.pk, vhost, queue)
-    if scan is None or not store.can_decrypt(scan):
-        discard_scans(broker.scans.filter(vhost=vhost, queue=queue, is_archive=False))
+    if scan is None or not _is_readable(scan):
+        discard_scans(broker.scans.filter(vhost=vhost, queue=queue, kind=ScanKind.PEEK))
         scan = store.create_scan(broker, vhost, queue, running.job.by_whom)
     if not running.job.is_automatic:
         # The scan must not expire during a long read. Automatic reads are short, and are retried indefinitely.
@@ -159,24 +164,18 @@ def _open_scan(running: RunningJob, broker: Broker) -> Scan:
     return scan
 
 
+def _is_readable(scan: Scan) -> bool:
+    keys = get_queue_keys(*scan.place).filter(scan_id=scan.pk)
+    is_damaged = store.get_peeked_segments(scan.pk).filter(is_damaged=True).exists()
+    return store.can_decrypt(scan) and all(map(can_decrypt, keys)) and not is_damaged
+
+
 def _enforce_storage_limit() -> None:
-    total, scans = 0, store.get_usable_scans().filter(is_archive=False)
-    for pk, size in list(scans.order_by("-scanned_ms").values_list("pk", "stored_bytes")):
-        total += size
+    peeks = store.get_indexed_scans().filter(kind=ScanKind.PEEK).order_by("-scanned_ms")
+    sizes = dict(peeks.values_list("pk", "stored_bytes"))
+    contents = dict(store.get_peeked_segments(*sizes).values_list("key__scan_id").annotate(Sum("stored_bytes")))
+    total = 0
+    for pk, size in sizes.items():
+        total += size + contents.get(pk, 0)
         if total > store.MAX_TOTAL_BYTES:
             discard_scans(Scan.objects.filter(pk=pk))
-
-
-def _enqueue_scan_job(broker: Broker, vhost: str, queue: str, by_whom: str, **params: int) -> Job:
-    source = build_scan_lock_key(broker.pk, vhost, queue)
-    for paused in Job.objects.filter(kind=SCAN, source=source, state=JobState.PAUSED):
-        with suppress(jobs.JobEndedError):
-            jobs.cancel_job(paused.pk)
-    return jobs.create_job(
-        SCAN,
-        title=f"Peek at {queue}",
-        source=source,
-        broker=broker,
-        params={"vhost": vhost, "queue": queue, **params},
-        by_whom=by_whom,
-    )

@@ -2,15 +2,11 @@
 
 from collections.abc import Callable
 
-import numpy as np
-
 from brokers.core import clock
 from brokers.jobs.running_job import JobFailedError, RunningJob, StopJob
 from brokers.messages.errors import MessagesError
 from brokers.messages.index import store
-from brokers.messages.index.draft import Draft, DraftBuilder, Read
-from brokers.messages.index.index import DigestMatcher
-from brokers.messages.index.records import RemovalKind
+from brokers.messages.index.draft import DraftBuilder, Read
 from brokers.messages.models import Scan
 from brokers.messages.reading.consuming.memory_budget import REORDERED
 from brokers.messages.reading.peek.peeking import peek_queue
@@ -22,37 +18,24 @@ from brokers.registry.models import Broker
 type QueueRead = Callable[[RunningJob, Broker, Callable[[PeekedMessage], None]], PeekReport]
 
 
-def draft_queue_scan(scan: Scan, running: RunningJob, read: QueueRead) -> Draft:
-    builder = DraftBuilder(scan, running)
-    matcher = DigestMatcher(builder.index, builder.index.remaining_mask)
-    # A message that a consumer held during the last read was missing only for a while.
-    was_gone = np.array([False, *(removal.kind is RemovalKind.GONE for removal in builder.index.removals)])
-    gone = DigestMatcher(builder.index, was_gone[builder.index.records["removal"]])
-    count, read_ms, is_full = 0, 0, False
+def draft_queue_scan(scan: Scan, running: RunningJob, read: QueueRead) -> None:
+    builder = DraftBuilder(scan)
+    read_ms = 0
+    is_full = False
 
     def store_message(found: PeekedMessage) -> None:
-        nonlocal count, read_ms, is_full
+        nonlocal read_ms, is_full
         read_ms = clock.now_ms()
         if found.position % 100 == 0:
             running.save_progress(counts={"read": found.position})
-        if found.archive_id is not None or is_full:
-            return
-        digest = bytes.fromhex(found.digest)
-        if (row := matcher.claim(digest)) is not None or (row := gone.claim(digest)) is not None:
-            builder.keep(row, count + 1, found.delivery_count)
-        elif builder.stored_bytes < store.MAX_SCAN_BYTES:
-            size = len(found.raw.body)
-            builder.add(store.StoredMessage(count + 1, found.digest, found.raw, size, found.delivery_count))
-        else:
-            is_full = True
-            return
-        count += 1
+        if found.archive_id is None and not is_full:
+            is_full = not builder.add(found.raw, bytes.fromhex(found.digest), found.delivery_count)
 
     report = read(running, scan.broker, store_message)
     running.save_progress(counts={"read": report.count})
     depth = None if report.facts.ready is None else max(0, report.facts.ready - report.archived)
     reason = _explain_why_scan_is_incomplete(report, running.params["limit"], is_full=is_full)
-    return builder.build(Read(read_ms or clock.now_ms(), running.job.by_whom, count, depth, reason, report.archived))
+    builder.save(Read(read_ms or clock.now_ms(), running.job.by_whom, builder.count, depth, reason, report.archived))
 
 
 def _explain_why_scan_is_incomplete(report: PeekReport, limit: int, *, is_full: bool) -> str:

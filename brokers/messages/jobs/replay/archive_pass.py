@@ -29,7 +29,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
         spec = self.spec
         skipped = count_returned_originals(spec.undo_of or 0) if spec.skips_returned else Counter()
         total = self._fix_total(skipped.total())
-        source = self._open_archive() if spec.undo_of is None else UndoSource(spec, skipped)
+        source = self._open_archive() if spec.undo_of is None else UndoSource(self.running.job, spec, skipped)
         try:
             return self._move_stored_messages(source, total)
         finally:

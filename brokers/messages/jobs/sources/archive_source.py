@@ -38,8 +38,7 @@ class ArchiveSource(StoredSource):
     """
 
     def __init__(self, job: Job, spec: Spec, rows: QuerySet[ArchivedMessage], attachment: Attachment) -> None:
-        super().__init__(spec)
-        self._job = job
+        super().__init__(job, spec)
         self._queue = (job.broker_id or 0, spec.vhost, spec.queue)
         # Don't retry messages that this job has already failed to send.
         self._rows = rows.exclude(job_id=job.pk)
@@ -62,16 +61,16 @@ class ArchiveSource(StoredSource):
         segments.lock_keys(*self._queue)
         last_jobs = _get_rows([message.archive_id for message in messages]).values_list("pk", "job")
         ids = [pk for pk, job_id in last_jobs if not self._is_concurrent_job(job_id)]
-        ours = storage.claim_messages_for_sending(ids, self._job)
+        ours = storage.claim_messages_for_sending(ids, self.job)
         return [message.archive_id in ours for message in messages]
 
     def erase(self, messages: Sequence[SourceMessage], place: Place) -> None:
         claimed = dict.fromkeys([message.archive_id for message in messages], Place.LEAVING)
-        erase_batch(self._queue, claimed, place, self._job.by_whom)
+        erase_batch(self._queue, claimed, place, self.job.by_whom)
 
     def release(self, messages: Sequence[ReplayMessage]) -> None:
         if messages:
-            segments.lock_keys(self._job.broker_id or 0, self.spec.vhost, self.spec.queue)
+            segments.lock_keys(self.job.broker_id or 0, self.spec.vhost, self.spec.queue)
         unsent = [message.source.archive_id for message in messages if message.outcome is MessageOutcome.INTENT]
         if unsent:
             _get_rows(unsent).update(place=Place.HERE, job=None)
@@ -89,9 +88,9 @@ class ArchiveSource(StoredSource):
         That job may have come to doubt the message since this pass read the ledgers. It also relies on the row's `job`
         in order not to send the message again.
         """
-        if job_id is None or self._job.share_key is None:
+        if job_id is None or self.job.share_key is None:
             return False
-        return job_id > self._job.pk or job_id in self._live_job_ids
+        return job_id > self.job.pk or job_id in self._live_job_ids
 
     def _release_with_notes(self, notes: dict[int, str]) -> None:
         groups: defaultdict[tuple[Doubt, str], list[int]] = defaultdict(list)

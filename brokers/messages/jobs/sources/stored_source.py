@@ -4,6 +4,8 @@ from abc import abstractmethod
 from collections.abc import Iterator, Sequence
 from itertools import compress
 
+from brokers.jobs.models import Job
+from brokers.messages.index.actions import store_put_back_messages
 from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.models import Place
@@ -21,7 +23,8 @@ class StoredSource(MessageSource):
     one_at_a_time = False
     has_deferred_acks = False
 
-    def __init__(self, spec: Spec) -> None:
+    def __init__(self, job: Job, spec: Spec) -> None:
+        self.job = job
         self.spec = spec
         self._batches = self.iter_batches()
 
@@ -60,8 +63,12 @@ class StoredSource(MessageSource):
         return claimed
 
     def record_outcomes(self, batch: Batch) -> None:
-        if sent := [message.source for message in batch.messages if message.outcome in _SENT]:
-            self.erase(sent, Place.PUT_BACK if self.spec.is_put_back else Place.REPLAYED)
+        spec = self.spec
+        if sent := [message for message in batch.messages if message.outcome in _SENT]:
+            self.erase([message.source for message in sent], Place.PUT_BACK if spec.is_put_back else Place.REPLAYED)
+            if spec.is_put_back:
+                published = [_build_published(message) for message in sent if message.outcome is MessageOutcome.SENT]
+                store_put_back_messages(self.job, spec.vhost, spec.queue, published)
         self.release([message for message in batch.messages if message.outcome not in GONE])
 
     def stop(self) -> None:
@@ -85,6 +92,11 @@ class StoredSource(MessageSource):
 
     def finish(self) -> None:
         """Do nothing, because no message needs to be requeued."""
+
+
+def _build_published(message: ReplayMessage) -> RawMessage:
+    outgoing = message.outgoing
+    return RawMessage(outgoing.exchange, outgoing.routing_key, outgoing.properties, message.source.raw.body)
 
 
 def build_delivery(message: RawMessage, *, redelivered: bool = False) -> Delivery:

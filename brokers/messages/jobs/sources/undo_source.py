@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from brokers.jobs.models import Job
 from brokers.messages.batching import split_into_batches
 from brokers.messages.identity import hash_message
 from brokers.messages.jobs.sources.stored_source import StoredSource, build_delivery
@@ -36,9 +37,9 @@ def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterat
 class UndoSource(StoredSource):
     """Copies need no reservation, because one job at a time uses them, and its ledger lists those that stayed."""
 
-    def __init__(self, spec: Spec, skipped: Counter[bytes]) -> None:
+    def __init__(self, job: Job, spec: Spec, skipped: Counter[bytes]) -> None:
         """`skipped` counts the copies to leave, by digest."""
-        super().__init__(spec)
+        super().__init__(job, spec)
         self._skipped = skipped
 
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
@@ -55,12 +56,7 @@ class UndoSource(StoredSource):
 
     def erase(self, messages: Sequence[SourceMessage], place: Place) -> None:
         del place
-        slots: defaultdict[int, list[int]] = defaultdict(list)
-        for message in messages:
-            segment_id, slot = message.slot
-            slots[segment_id].append(slot)
-        for segment_id, erased in slots.items():
-            segments.erase_slots(segment_id, erased)
+        segments.erase_positions(message.slot for message in messages)
 
     def release(self, messages: Sequence[ReplayMessage]) -> None:
         """Do nothing, because nothing was reserved."""

@@ -16,7 +16,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages.batching import split_into_batches
 from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.ledger.watch_state import load_watch
-from brokers.messages.models import ArchiveSegment, DroppedCopies
+from brokers.messages.models import ArchiveSegment, DroppedCopies, Reason
 from brokers.messages.store import segments
 from brokers.messages.store.space import measure_undo_space
 from brokers.messages.store.undo_copies import get_ids_of_jobs_with_copies
@@ -122,7 +122,7 @@ class UndoSpace:
         replays = {pk for pk, params in owners if parse_replay_spec(params).target}
         in_use = _list_jobs_whose_copies_are_in_use()
         totals = (
-            ArchiveSegment.objects.filter(job_id__isnull=False)
+            segments.get_segments(Reason.UNDO)
             .values_list("job_id")
             .annotate(
                 expiring=Sum("stored_bytes", filter=Q(expires_ms__isnull=False), default=0),

@@ -12,7 +12,7 @@ from brokers.messages.ledger import ledger
 from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import report_stall
-from brokers.messages.models import ArchiveSegment
+from brokers.messages.models import ArchiveSegment, Reason
 from brokers.messages.sending.batch import Batch, ReplayMessage
 from brokers.messages.sending.undo.availability import DELETE_WITHOUT_UNDO
 from brokers.messages.sending.undo.eviction import UndoSpace
@@ -102,6 +102,7 @@ class UndoWriter:
             self._job.broker_id or 0,
             self._spec.vhost,
             self._spec.queue,
+            Reason.UNDO,
             messages,
             job_id=self._job.pk,
             expires_ms=expires_ms,

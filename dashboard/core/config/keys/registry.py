@@ -90,7 +90,7 @@ SECOND_FACTORS = _SecondFactorField(
 REFRESH_TOKENS = EncryptedField(
     "sso.Identity", "sealed_refresh_token", "the refresh token of {}", "user__username", "The user must sign in again."
 )
-# Archived messages, safety copies and undo copies are encrypted with the keys in this column.
+# Stored messages are encrypted with the keys in this column.
 ARCHIVE_KEYS = EncryptedField(
     "letters.ArchiveKey", "sealed_key", "the stored messages of {}", "broker__name", discard_deletes_row=True
 )
@@ -108,8 +108,7 @@ ENCRYPTED_FIELDS = (
         "topology.DefinitionsUpload", "sealed", "uploaded definitions for {}", "broker__name", discard_deletes_row=True
     ),
     EncryptedField("jobs.UploadPart", "sealed", "a file that is being published", "token", discard_deletes_row=True),
-    EncryptedField("letters.ReplayEdit", "sealed", "the edited message of job {}", "job_id", discard_deletes_row=True),
-    # A scan's content is encrypted with the scan's own key, which this column holds.
+    # A scan's index is encrypted with the scan's own key, which this column holds.
     EncryptedField("letters.Scan", "sealed_key", "queue scans of {}", "broker__name", discard_deletes_row=True),
 )
 

@@ -1,0 +1,228 @@
+"""Updates a peek's scan when Warren removes messages from the queue, or puts them back.
+
+Removals are derived from the ledgers and the archive, so they cover the pages, the API and the commands alike.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from hashlib import blake2b
+from itertools import groupby, islice
+from typing import Final
+
+import numpy as np
+from django.db.models import Count, Max, Q, QuerySet
+from numpy.typing import NDArray
+
+from brokers.core import clock
+from brokers.jobs.models import Job, JobState
+from brokers.messages.index.copies import iter_job_messages, list_origins
+from brokers.messages.index.index import DigestMatcher, Mask, ScanIndex, load_index
+from brokers.messages.index.records import Removal, RemovalKind, group_by_segment
+from brokers.messages.index.segments import iter_scanned_messages
+from brokers.messages.index.store import find_latest_scan, get_peeked_segments
+from brokers.messages.index.update import STEP_MESSAGES, Update
+from brokers.messages.ledger import ledger
+from brokers.messages.ledger.replay_job import build_queue_lock_key
+from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
+from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Reason, Scan
+from brokers.messages.store.safety_copies import get_removed_messages
+from brokers.messages.store.segments import write_segments
+from brokers.messages.store.storage import compute_rescue_digest
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.registry.models import BrokerObject
+
+_MAX_FAILURE_POINTS: Final = 240
+
+
+def get_removal_kind(spec: Spec) -> RemovalKind:
+    """Return what a job does with the messages that it takes."""
+    if spec.is_put_back:
+        return RemovalKind.PUT_BACK
+    if spec.archives:
+        return RemovalKind.ARCHIVED
+    return RemovalKind.DELETED if spec.deletes else RemovalKind.REPLAYED
+
+
+def store_put_back_messages(job: Job, vhost: str, queue: str, messages: Sequence[RawMessage]) -> None:
+    """Add messages that a job has returned to their queue to that queue's peek, if there is one.
+
+    Call this with the messages as they were published, in the transaction that records their confirms.
+    """
+    if scan := find_latest_scan(job.broker_id or 0, vhost, queue):
+        write_segments(*scan.place, Reason.PEEKED, messages, scan_id=scan.pk, job_id=job.pk)
+
+
+def find_queue_deletion_ms(scan: Scan) -> int | None:
+    """Return when a poll found that a queue no longer exists, unless its peek was read after that."""
+    queues = BrokerObject.objects.filter(broker=scan.broker_id, kind="queue", vhost=scan.vhost, name=scan.queue)
+    return queues.filter(gone_ms__gte=scan.scanned_ms or 0).values_list("gone_ms", flat=True).first()
+
+
+def reflects_actions(scan: Scan) -> bool:
+    return scan.removals_state == _compute_fingerprint(scan)
+
+
+def apply_actions(scan: Scan) -> bool:
+    """Update `scan` in place. Return False if messages that were put back remain. Raises ScanUnavailableError."""
+    state = _compute_fingerprint(scan)
+    if state == scan.removals_state:
+        return True
+    is_complete = _add_put_back_messages(scan)
+    _replace_removals(scan, state if is_complete else "")
+    return is_complete
+
+
+def _add_put_back_messages(scan: Scan) -> bool:
+    stored = get_peeked_segments(scan.pk).filter(job_id__in=_get_replays_since_scan(scan).values("pk"))
+    counts = sorted(stored.filter(stored_ms__gte=scan.scanned_ms).values_list("pk", "count"))
+    if not counts:
+        return True
+    index = load_index(scan)
+    indexed = group_by_segment(index.records["origin"])
+    lacking = (
+        origin
+        for pk, count in counts
+        if count > len(indexed.get(pk, ()))
+        for origin in sorted(set(list_origins(pk)).difference(indexed.get(pk, ())))
+    )
+    origins = list(islice(lacking, STEP_MESSAGES + 1))
+    if not origins:
+        return True
+    last = int(index.records["position"].max(initial=0))
+    messages = enumerate(iter_job_messages(origins), last + 1)
+    update = Update(scan)
+    is_complete = update.add_messages(message._replace(position=position) for position, message in messages)
+    update.commit()
+    return is_complete
+
+
+def _replace_removals(scan: Scan, state: str) -> None:
+    """Derive all removals since the read again, because a job can abandon a batch that it has logged."""
+    index = load_index(scan)
+    was_there = index.build_mask_for_last_read()
+    records = index.records.copy()
+    records["removal"][was_there] = 0
+    numbers = {removal: number for number, removal in enumerate(index.removals, 1)}
+    events: dict[object, tuple[Removal, list[int]]] = {}
+    for removal, rows in _iter_queue_removals(scan, index, was_there):
+        records["removal"][rows] = numbers.setdefault(removal, len(numbers) + 1)
+        events.setdefault((removal.job_id, removal.by_whom), (removal, []))[1].extend(rows)
+    update = Update(scan)
+    update.replace_rows(index, records, list(numbers))
+    count = max(scan.count, int(np.count_nonzero(records["removal"] == 0)))
+    with update.committing(removals_state=state, count=count):
+        group_ids = dict(scan.groups.values_list("number", "group"))
+        GroupEvent.objects.filter(group_id__in=group_ids.values(), scan_number=scan.pk).delete()
+        for removal, rows in events.values():
+            GroupEvent.objects.bulk_create(_build_removal_events(scan, index, removal, rows, group_ids))
+
+
+def close_removal_events(scan: Scan, read_ms: int) -> None:
+    """Make the history of the removals before a new read permanent. Later removals are counted again."""
+    groups = scan.broker.failure_groups.filter(vhost=scan.vhost, queue=scan.queue)
+    events = GroupEvent.objects.filter(group__in=groups, scan_number=scan.pk)
+    events.filter(at_ms__gt=read_ms).delete()
+    events.update(scan_number=read_ms)
+
+
+def get_last_replay_ms(scan: Scan) -> int:
+    """Return when the scanned queue was last replayed, in Unix milliseconds.
+
+    This is the end time of the latest replay, or the current time if one is still running. Return 0 if there has been
+    no replay since the scan.
+    """
+    jobs = _get_replays_since_scan(scan).values_list("state", "ended_ms")
+    return max((clock.now_ms() if state == JobState.RUNNING else ended_ms or 0 for state, ended_ms in jobs), default=0)
+
+
+def _get_replays_since_scan(scan: Scan) -> QuerySet[Job]:
+    since_scan = Q(ended_ms=None) | Q(ended_ms__gte=scan.scanned_ms)
+    return Job.objects.filter(
+        since_scan, kind=REPLAY, source=build_queue_lock_key(scan.broker_id, scan.vhost, scan.queue)
+    )
+
+
+def _get_archived_messages(scan: Scan) -> QuerySet[ArchivedMessage]:
+    return get_removed_messages(scan.broker_id, scan.vhost, scan.queue)
+
+
+def _compute_fingerprint(scan: Scan) -> str:
+    """Return a hash that changes whenever Warren may have removed or put back some of a queue's messages."""
+    batches = LedgerBatch.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
+    state = batches.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
+    state["archived"] = _get_archived_messages(scan).order_by("archived_ms", "pk").values_list("pk").last()
+    return blake2b(repr(state).encode(), digest_size=15).hexdigest()
+
+
+def _iter_queue_removals(scan: Scan, index: ScanIndex, among: Mask) -> Iterator[tuple[Removal, list[int]]]:
+    """Yield each batch that left the queue, with its rows."""
+    if not among.any():
+        return
+    matcher = DigestMatcher(index, among)
+    is_archived_by_job = np.zeros(len(index), np.bool_)
+    for job in _get_replays_since_scan(scan).order_by("pk"):
+        spec = parse_replay_spec(job.params)
+        if spec.from_archive:
+            continue
+        kind = get_removal_kind(spec)
+        lines = ledger.iter_logged_messages(job.pk, ledger.LEFT, Q(written_ms__gte=scan.scanned_ms))
+        for at_ms, batch in groupby(lines, lambda line: line.written_ms):
+            rows = [row for line in batch if (row := matcher.claim(line.entry.digest, at_ms)) is not None]
+            is_archived_by_job[rows] = kind is RemovalKind.ARCHIVED
+            yield Removal(kind, at_ms, job.by_whom, job.pk), rows
+    counted = DigestMatcher(index, is_archived_by_job)
+    batches: defaultdict[Removal, list[int]] = defaultdict(list)
+    archived = _get_archived_messages(scan).filter(archived_ms__gt=scan.scanned_ms).order_by("archived_ms", "pk")
+    # The ledger already accounts for the copies that a replay stored.
+    archived = archived.exclude(place=Place.COPY, job__isnull=False, rescue_digest=None)
+    for archived_ms, by_whom, stored, rescue in archived.values_list(
+        "archived_ms", "archived_by", "digest", "rescue_digest"
+    ).iterator():
+        digest = (
+            _map_rescue_digests(scan, scan.scanned_ms).get(bytes(rescue), bytes(stored)) if rescue else bytes(stored)
+        )
+        if counted.claim(digest) is None and (row := matcher.claim(digest, archived_ms)) is not None:
+            batches[Removal(RemovalKind.ARCHIVED, archived_ms, by_whom)].append(row)
+    yield from batches.items()
+
+
+@lru_cache(maxsize=2)
+def _map_rescue_digests(scan: Scan, _scanned_ms: int | None) -> dict[bytes, bytes]:
+    """Return each scanned message's digest, keyed by the digest that identifies it in a safety queue.
+
+    The time is part of the cache key, because a rescan keeps the scan's row.
+    """
+    return {
+        compute_rescue_digest(message.raw, scan.queue): bytes.fromhex(message.digest)
+        for message in iter_scanned_messages(scan)
+    }
+
+
+def _build_removal_events(
+    scan: Scan, index: ScanIndex, removal: Removal, rows: list[int], group_ids: dict[int, int]
+) -> Iterator[GroupEvent]:
+    records = index.records[rows]
+    for number in np.unique(records["group"]).tolist():
+        if number not in group_ids:
+            continue  # Regrouping has moved these messages to a group that the peek doesn't list.
+        times = records["failed_s"][records["group"] == number]
+        yield GroupEvent(
+            group_id=group_ids[number],
+            kind=removal.kind,
+            at_ms=removal.at_ms,
+            by_whom=removal.by_whom,
+            count=len(times),
+            job_id=removal.job_id,
+            scan_number=scan.pk,
+            failures=_build_time_histogram(times[times > 0]),
+        )
+
+
+def _build_time_histogram(times: NDArray[np.int64]) -> list[list[int]]:
+    for step in (1, 10, 60, 600, 3600, 86_400):
+        starts, counts = np.unique(times // step * step, return_counts=True)
+        if len(starts) <= _MAX_FAILURE_POINTS:
+            break
+    points: list[list[int]] = np.column_stack((starts, counts))[-_MAX_FAILURE_POINTS:].tolist()
+    return points

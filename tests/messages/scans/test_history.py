@@ -1,0 +1,165 @@
+"""A message has one search result, which follows Warren's own actions at once."""
+
+import pytest
+
+from brokers.core import clock
+from brokers.jobs.models import Job
+from brokers.messages.content.models import MaskingRule
+from brokers.messages.index import draft, index, upkeep
+from brokers.messages.index.selection import Selection, select_messages
+from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.peek import job as peek_job
+from brokers.messages.ledger.spec import DeleteSpec, PutBackInArchiveSpec, PutBackSpec
+from brokers.messages.models import ArchivedMessage, LedgerBatch
+from brokers.messages.store.space import measure_archive_space
+from brokers.registry.models import BrokerObject
+from tests.messages.pages.test_queue_page import build_queue_url
+from tests.messages.scans.test_search import search, tell_story
+from tests.support.messages.dead_letters import replay, run_job_inline
+from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, scan_queue
+from tests.support.messages.stored_text import read_all_tables
+from tests.support.warren.pages import Page
+
+pytestmark = pytest.mark.gate
+
+
+@pytest.fixture(autouse=True)
+def orders(shop):
+    shop.take("dead")
+    publish_failures(shop, [("Timeout", {"customer": f"planted{number}"}) for number in range(3)])
+    shop.wait("dead", 3)
+
+
+def open_search(client, query):
+    return Page.open(client, "/dead-letters/search", q=query)
+
+
+def list_gaps(client):
+    return [(gap["reason"], gap["messages"]) for gap in search(client, "planted")["not_searched"]]
+
+
+def test_messages_that_were_put_back_are_in_the_queue_again(here, vhost, shop, admin):
+    scan_queue(here, vhost)
+    deletion = replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    assert tell_story(admin, "planted1") == ("deleted", ["failed", "deleted"])
+    replay(here, vhost, kind=PutBackSpec, undo_of=deletion.pk)
+    for _ in range(2):
+        assert tell_story(admin, "planted1") == ("queued", ["failed", "deleted", "put_back"])
+        assert "Replay 3…" in Page.open(admin, build_queue_url(here, vhost)).links
+        scan_queue(here, vhost)
+    open_search(admin, "planted1").follow("Replay…").press("Replay 1 message")
+    run_replay_job()
+    assert shop.bodies("work") == [b'{"customer": "planted1"}']
+    assert tell_story(admin, "planted1") == ("replayed", ["failed", "deleted", "put_back", "replayed maya"])
+
+
+def test_erasing_names_the_last_copy_of_a_waiting_message(here, vhost, admin):
+    archiving.archive_messages(here, vhost, "dead", 3, "sam")
+    index_archives()
+    deletion = replay(here, vhost, kind=DeleteSpec, from_archive=True, keeps_undo=True)
+    replay(here, vhost, kind=PutBackInArchiveSpec, undo_of=deletion.pk)
+    assert tell_story(admin, "planted1") == ("archived", ["failed", "archived sam", "deleted", "put_back"])
+
+    dialog = open_search(admin, "planted1").follow("Erase…")
+    assert "still waits for a replay" in dialog.text
+    dialog.submit_query("Continue").press("Erase copies")
+    assert measure_archive_space().messages == 3
+
+    waiting = ArchivedMessage.objects.filter(place="here").order_by("pk")[1]
+    dialog.submit_query("Continue", last_copy=waiting.pk).press("Erase all copies")
+    assert measure_archive_space().messages == 2
+    assert b"planted1" not in read_all_tables()
+
+
+def test_erasing_one_of_two_identical_messages_keeps_the_other(here, vhost, shop, admin):
+    shop.take("dead")
+    for _ in range(2):
+        shop.channel.basic_publish("", "dead", b"twin")
+    first, second = archiving.archive_messages(here, vhost, "dead", 2, "sam").ids
+    found = search(admin, "twin")["items"]
+    assert len(found) == 2
+    path = f"/api/v1/brokers/{here.pk}/messages/erase"
+    body = {"vhost": vhost, "queue": "dead", "digest": found[0]["digest"], "expected_messages": 2}
+    assert f"({first}, {second})" in admin.post(path, body, "application/json").json()["detail"]
+    assert admin.post(path, body | {"last_copies": [first]}, "application/json").json() == {"deleted": 1}
+    assert list(ArchivedMessage.objects.filter(place="here").values_list("pk", flat=True)) == [second]
+
+
+def test_undo_copy_that_no_peek_saw_is_found_and_erased(here, vhost, admin):
+    replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    [found] = search(admin, "planted1")["items"]
+    assert (found["state"], found["copies"]) == ("deleted", ["undo"])
+    assert "Erased 1 copy" in open_search(admin, "planted1").follow("Erase…").press("Erase all copies").text
+    tables = read_all_tables()
+    assert (b"planted1" in tables, b"planted2" in tables) == (False, True)
+
+
+def test_search_reports_the_copies_that_it_has_not_indexed(here, vhost, admin, monkeypatch):
+    monkeypatch.setattr(upkeep, "_SMALL", 1)
+    replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    assert ("indexing", 3) in list_gaps(admin)
+    index_archives()
+    assert search(admin, "planted1")["total"] == 1
+
+
+def test_each_message_has_the_time_of_its_own_batch(here, vhost, admin):
+    scan_queue(here, vhost)
+    replay(here, vhost, rate=4)
+    times = [search(admin, f"planted{number}")["items"][0]["story"][-1]["at"] for number in range(3)]
+    assert times == sorted(times)
+    assert len(set(times)) == LedgerBatch.objects.count() > 1
+
+
+def test_message_of_a_deleted_queue_is_gone_and_can_be_erased(here, vhost, admin):
+    scan_queue(here, vhost)
+    BrokerObject.objects.filter(name="dead").update(gone_ms=clock.now_ms())
+    page = open_search(admin, "planted1")
+    assert "Queue deleted" in page.text
+    assert not {"Replay…", "Replay group…"} & set(page.links)
+    page.follow("Erase…").press("Erase all copies")
+    tables = read_all_tables()
+    assert (b"planted1" in tables, b"planted2" in tables) == (False, True)
+
+
+def test_peeked_messages_are_not_in_the_archive(here, vhost, shop):
+    scan_queue(here, vhost)
+    assert (measure_archive_space().messages, upkeep.list_archives()) == (0, [])
+    replay(here, vhost, from_archive=True)
+    assert (shop.count("dead"), shop.count("work")) == (3, 0)
+
+
+def test_groups_come_before_the_text(here, vhost, admin, monkeypatch):
+    MaskingRule.objects.create(kind="field", pattern="customer")
+    monkeypatch.setattr(draft, "SMALL_READ", 1)
+    index_messages = peek_job._index_messages
+    seen = []
+
+    def check_and_index(scan, running):
+        seen.append(Page.open(admin, build_queue_url(here, vhost)).links)
+        assert ("indexing", 3) in list_gaps(admin)
+        with pytest.raises(ScanUnavailableError, match="still indexing 3 messages"):
+            select_messages(scan, Selection(query="timeout"))
+        index_messages(scan, running)
+
+    monkeypatch.setattr(peek_job, "_index_messages", check_and_index)
+    scan_queue(here, vhost)
+    assert "Replay 3…" in seen[0]
+    assert (search(admin, "timeout")["total"], search(admin, "planted1")["total"]) == (3, 0)
+
+
+def test_text_of_a_canceled_peek_is_indexed_in_the_background(here, vhost, admin, monkeypatch):
+    monkeypatch.setattr(draft, "SMALL_READ", 1)
+    monkeypatch.setattr(peek_job, "_index_messages", lambda *_: 1 / 0)
+    assert run_job_inline(peek_job.start_scan(here, vhost, "dead", 100, "maya")).state == "failed"
+    assert "Indexing for search: 0 of 3" in Page.open(admin, build_queue_url(here, vhost)).text
+    index_archives()
+    assert search(admin, "planted1")["total"] == 1
+    assert Job.objects.count() == 1
+
+
+def test_readers_share_one_index(here, vhost):
+    scan_queue(here, vhost)
+    first, second = (index.load_index(find_latest_scan(here.pk, vhost, "dead")) for _ in range(2))
+    assert first is second
+    assert not first.records.flags.writeable
