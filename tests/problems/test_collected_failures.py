@@ -16,7 +16,7 @@ from dashboard.messages.actions.put_back import start_undo_put_back
 from tests.problems.test_failure_groups import NAMES, NEW, OLD, scene
 from tests.support.messages.dead_letters import replay, run_job_inline
 from tests.support.messages.outcomes import Application, wait_for_headline
-from tests.support.messages.scans import index_archives
+from tests.support.messages.scans import update_indexes
 from tests.support.warren.pages import Page
 
 __all__ = ["scene"]
@@ -35,7 +35,7 @@ def start_collecting(scene):
 def collect(scene, *errors, timed=True):
     scene.fail(*errors, timed=timed)
     archiving.archive_messages(scene.broker, scene.vhost, "dead", 3, "")
-    index_archives()
+    update_indexes()
 
 
 @pytest.mark.parametrize("timed", [True, False])
@@ -54,7 +54,7 @@ def test_backlog_is_a_baseline_and_later_failures_notify_once(scene, timed):
     scene.post("resolve", resolved="1")
     discard_scans(Scan.objects.all())
     tidy_scans()
-    index_archives()
+    update_indexes()
     [resolved] = scene.notify()
     assert "marked as resolved" in resolved["text"]
     collect(scene, NEW, timed=timed)
@@ -88,7 +88,7 @@ def test_deleting_a_new_group_ends_its_problem(scene):
     collect(scene, NEW)
     assert scene.group.state == "new"
     erase_messages(ArchivedMessage.objects.all(), Place.DISCARDED, "maya")
-    index_archives()
+    update_indexes()
     assert scene.group.state == "open"
 
 
@@ -97,7 +97,7 @@ def test_undoing_a_deletion_does_not_reopen_its_group(scene):
     collect(scene, NEW)
     scene.post("resolve", resolved="1")
     deletion = replay(scene.broker, scene.vhost, from_archive=True, kind=DeleteSpec, keeps_undo=True)
-    index_archives()
+    update_indexes()
     run_job_inline(start_undo_put_back(get_command_line_actor(), deletion))
-    index_archives()
+    update_indexes()
     assert (Scan.objects.get().count, scene.group.state) == (1, "resolved")

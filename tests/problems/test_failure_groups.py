@@ -37,7 +37,7 @@ from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 from tests.support.messages.outcomes import Application, check_result, wait_for_headline
-from tests.support.messages.scans import index_archives, run_scan_jobs, scan_queue
+from tests.support.messages.scans import run_scan_jobs, scan_queue, update_indexes
 from tests.support.waiting import wait_until
 from tests.support.warren.detectors import detect_problems, run_detector
 from tests.support.warren.pages import Page, read_html, signed_in
@@ -302,7 +302,7 @@ def test_group_that_was_archived_unscanned_notifies_when_it_fails_again(scene):
     scene.fail(NEW)
     replay(scene.broker, scene.vhost, kind=ArchiveSpec)
     run_scan_jobs()
-    index_archives()
+    update_indexes()
     scene.scan()
     assert (scene.group.state, scene.notify()) == ("open", [])
     scene.scan(NEW)

@@ -24,7 +24,7 @@ from brokers.topology.stored import refresh_stored_topology
 from tests.brokers.messages.test_libraries import envelope
 from tests.problems.test_failure_groups import scene
 from tests.support.messages.dead_letters import run_job_inline
-from tests.support.messages.scans import index_archives
+from tests.support.messages.scans import update_indexes
 
 __all__ = ["scene"]
 pytestmark = pytest.mark.slow
@@ -172,7 +172,7 @@ def test_group_keeps_its_silence_when_its_source_becomes_known_and_then_ambiguou
 def test_archived_group_is_regrouped_quietly_once_the_topology_is_known(scene):
     fail_in_symfony(scene, "work")
     archive_messages(scene.broker, scene.vhost, "dead", 10, "maya")
-    index_archives()
+    update_indexes()
     before = FailureGroup.objects.get()
     before.change_state(GroupState.NEW, now_ms())
     before.events.create(kind="note", at_ms=1, text="Ticket 7")
@@ -181,7 +181,7 @@ def test_archived_group_is_regrouped_quietly_once_the_topology_is_known(scene):
     scan = Scan.objects.get()
     with pytest.raises(ScanOutdatedError):
         refresh_scan(scan)
-    index_archives()
+    update_indexes()
     scan.refresh_from_db()
     row = scan.groups.get(count=1)
     assert (load_summary(scan, row).source_queue, row.group.pk, row.group.state) == ("work", before.pk, GroupState.NEW)

@@ -56,7 +56,7 @@ from tests.problems.support import fire_alert
 from tests.support.builders import EVERYTHING, SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.messages.archive import make_deliveries
 from tests.support.messages.dead_letters import enqueue_replay
-from tests.support.messages.scans import index_archives, scan_queue
+from tests.support.messages.scans import scan_queue, update_indexes
 from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode
 from tests.support.warren.detectors import detect_problems
 from tests.support.warren.pages import signed_in
@@ -197,7 +197,7 @@ def _store_messages(broker: Broker) -> dict[str, Any]:
         for place in (Place.HERE, Place.COPY)
     )
     ArchivedMessage.objects.update(acknowledged=True)
-    index_archives()
+    update_indexes()
 
     ended = enqueue_replay(broker, VHOST, QUEUE, keeps_undo=True)
     entry = ledger.Entry(bytes.fromhex(message.digest), b"", b"classified-key", 15, False, None)

@@ -48,7 +48,7 @@ from tests.support.builders import make_broker, make_user
 from tests.support.examples import scale_examples
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import run_job_inline
-from tests.support.messages.scans import index_archives
+from tests.support.messages.scans import update_indexes
 from tests.support.messages.stored_text import read_all_tables
 from tests.support.simulated.model_broker import KilledError, ModelBroker, Queue
 
@@ -131,7 +131,7 @@ class HistoryMachine(RuleBasedStateMachine):
             segments.get_segments(reason).update(expires_ms=1)
         maintain_archive()
         tidy_scans()
-        index_archives()
+        update_indexes()
         assert not segments.get_segments(reason).exists()
 
     @rule(limit=st.sampled_from([3, 100, 100]), accident=SOMETIMES)

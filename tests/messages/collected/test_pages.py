@@ -30,7 +30,7 @@ from tests.integrations.mcp.test_acting_tools import extract_confirmation_code, 
 from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_user, snapshot_queue
 from tests.support.messages.dead_letters import Shop, register_test_broker
-from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.messages.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue, update_indexes
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
@@ -186,11 +186,11 @@ def test_group_is_not_replayed_from_search_while_its_backlog_arrives(site: Site)
 
 def test_messages_that_are_indexed_during_a_search_count_as_not_searched(site: Site, monkeypatch) -> None:
     archive_messages(site.broker, site.shop.vhost, "dead", 6, "Warren")
-    index_archives()
+    update_indexes()
     archive_messages(site.broker, site.shop.vhost, "dead", 1, "Warren")
     site.poll()
     monkeypatch.setattr("dashboard.messages.queries.visible_scans._WAIT_S", -1)
-    monkeypatch.setattr(Search, "list_selections", lambda _: index_archives() or [])
+    monkeypatch.setattr(Search, "list_selections", lambda _: update_indexes() or [])
     page = site.open("broker_message_search", q="ORD-6")
     assert "1 message was not searched" in page.text
     assert "This page updates by itself" in page.text
@@ -200,7 +200,7 @@ def test_messages_that_are_indexed_during_a_search_count_as_not_searched(site: S
 def test_only_an_unindexed_backlog_delays_a_replay(site: Site, monkeypatch, is_backlog: bool) -> None:
     archive_messages(site.broker, site.shop.vhost, "dead", 6, "Warren")
     before_ms = now_ms()
-    index_archives()
+    update_indexes()
     archive_messages(site.broker, site.shop.vhost, "dead", 1, "Warren")
     mark_collected(site.broker, site.shop.vhost, "dead", backlog_collected_ms=now_ms() if is_backlog else before_ms)
     site.poll()
@@ -213,7 +213,7 @@ def test_only_an_unindexed_backlog_delays_a_replay(site: Site, monkeypatch, is_b
 def test_growth_is_not_dated_before_collecting_began(site: Site) -> None:
     row = mark_collected(site.broker, site.shop.vhost, "dead", confirmed_ms=now_ms())
     archive_messages(site.broker, site.shop.vhost, "dead", 7, "Warren")
-    index_archives()
+    update_indexes()
     assert Scan.objects.get().previous_ms == row.confirmed_ms
 
 

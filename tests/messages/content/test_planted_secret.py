@@ -41,7 +41,7 @@ from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.samples import AVRO_FILES, build_descriptor_set, encode_avro_invoice, encode_protobuf_order
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop, replay, run_job_inline
-from tests.support.messages.scans import index_archives, run_scan_jobs, scan_queue
+from tests.support.messages.scans import scan_queue, update_indexes
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -172,7 +172,7 @@ def test_secret_appears_nowhere(
     starts = (f"{base}/dead-letters/queue?{planted}", f"{base}/archive?{planted}", "/dead-letters", "/replays")
     seen = {f"before reindexing: {url}": client.get(url).text for url in starts}
     seen |= {f"before reindexing: {url}": call("GET", url).text for url in ("/failure-groups", group_api)}
-    run_scan_jobs()
+    update_indexes()
     seen |= crawl_message_pages(client, *starts, f"{base}/queue/messages?{planted}", "/settings/audit")
     for part in (
         "dead-letters/group?",
@@ -300,7 +300,7 @@ def test_revealing_requires_the_permission_and_a_reason(here: Broker, vhost: str
     )
     client, call = signed_in(trusted), make_api_caller(limited)
     client.get(f"{base}/dead-letters/messages?{planted}")
-    index_archives()
+    update_indexes()
     pages = (
         Page.open(client, f"{base}/dead-letters/messages?{planted}"),
         Page.open(client, f"{base}/archive?{planted}").follow("Browse messages"),

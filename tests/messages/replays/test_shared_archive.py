@@ -17,7 +17,7 @@ from tests.messages.replays.dialogs import open_replay_dialog
 from tests.messages.replays.test_undo import discard, open_job
 from tests.support.builders import make_broker
 from tests.support.messages.dead_letters import run_job_inline
-from tests.support.messages.scans import index_archives
+from tests.support.messages.scans import update_indexes
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -65,7 +65,7 @@ def test_only_conflicting_jobs_are_refused():
 def test_nothing_waits_for_a_paced_replay(watched_broker, vhost, shop, api, admin):
     bodies = [b"%s %d" % (color, number) for color in (b"amber", b"blue") for number in range(60)]
     archive(watched_broker, shop, bodies)
-    index_archives()
+    update_indexes()
     request = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "q": "amber", "rate": 1}
     request |= {"inbox": True, "scan_id": Scan.objects.get().revision}
     paced = Job.objects.get(pk=api.call("POST", "/replays", request).json()["id"])

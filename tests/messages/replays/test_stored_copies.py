@@ -23,7 +23,7 @@ from tests.messages.replays.test_undo import open_job, run_job
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import replay, run_job_inline
-from tests.support.messages.scans import index_archives, read_messages, scan_queue
+from tests.support.messages.scans import read_messages, scan_queue, update_indexes
 from tests.support.warren.detectors import run_detector
 from tests.support.warren.pages import Page
 
@@ -77,7 +77,7 @@ def test_dialog_counts_the_damage_that_its_preview_finds(watched_broker, vhost, 
     for bodies in ([b"lost", b"lost too"], [b"intact"]):
         shop.dead_letter(bodies)
         archive()
-    index_archives()
+    update_indexes()
     scan = Scan.objects.get()
     group = f"&group={build_group_rows(scan)[0].key}" if is_group else ""
     ArchiveSegment.objects.filter(count=2).update(sealed=bytes(40))

@@ -10,7 +10,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop
-from tests.support.messages.scans import fill_with_failures, index_archives, run_scan_jobs, scan_queue
+from tests.support.messages.scans import fill_with_failures, run_scan_jobs, scan_queue, update_indexes
 
 pytestmark = pytest.mark.gate
 
@@ -71,7 +71,7 @@ def test_new_masking_rule_applies_to_a_stored_scan(here: Broker, vhost: str, sho
     MaskingRule.objects.create(kind="field", pattern="currency")
     assert (api.status(path), api.status(search)) == (503, 503)
     assert api.get("/failure-groups")["updating_scans"] == 1
-    index_archives()
+    update_indexes()
     assert api.get(search)["total"] == 0
     assert api.get(f"{queue}/scan/messages?field=body.currency&value=XAU")["total"] == 0
     assert "ORD-200" not in str([api.get(url) for url in (path, "/failure-groups", f"{queue}/scan/messages?page=2")])

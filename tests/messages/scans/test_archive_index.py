@@ -29,7 +29,7 @@ from brokers.messages.tasks import tidy_scans
 from brokers.rabbitmq.amqp.channel import Delivery
 from tests.support.builders import make_broker
 from tests.support.messages.dead_letters import replay
-from tests.support.messages.scans import index_archives, publish_failures, scan_queue
+from tests.support.messages.scans import publish_failures, scan_queue, update_indexes
 
 pytestmark = pytest.mark.gate
 
@@ -54,7 +54,7 @@ class Archive:
         erase_messages(ArchivedMessage.objects.filter(pk__in=ids), place, "maya")
 
     def index(self):
-        index_archives()
+        update_indexes()
         return store.find_latest_scan(self.broker.pk, "/", "dead", is_archive=True)
 
 

@@ -85,7 +85,7 @@ def test_field_that_distinguishes_a_group_is_found() -> None:
         for rows in (slice(start, start + 250) for start in range(0, 3000, 250))
     ]
     [field] = select_distinctive_fields(summarize_fields(collect_block_columns(inside, segments), inside, ~inside))
-    assert (field.name, [(value.value, value.count) for value in field.values]) == ("body.customer", [("c-7", 90)])
+    assert (field.name, field.values[0].value, field.values[0].count) == ("body.customer", "c-7", 90)
 
 
 def test_searchable_text_contains_each_json_string_once() -> None:

@@ -17,7 +17,7 @@ from brokers.registry.models import BrokerObject
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.messages.scans.test_search import search, tell_story
 from tests.support.messages.dead_letters import replay, run_job_inline
-from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, scan_queue
+from tests.support.messages.scans import publish_failures, run_replay_job, scan_queue, update_indexes
 from tests.support.messages.stored_text import read_all_tables
 from tests.support.warren.pages import Page
 
@@ -56,7 +56,7 @@ def test_messages_that_were_put_back_are_in_the_queue_again(here, vhost, shop, a
 
 def test_erasing_names_the_last_copy_of_a_waiting_message(here, vhost, admin):
     archiving.archive_messages(here, vhost, "dead", 3, "sam")
-    index_archives()
+    update_indexes()
     deletion = replay(here, vhost, kind=DeleteSpec, from_archive=True, keeps_undo=True)
     replay(here, vhost, kind=PutBackInArchiveSpec, undo_of=deletion.pk)
     assert tell_story(admin, "planted1") == ("archived", ["failed", "archived sam", "deleted", "put_back"])
@@ -99,13 +99,13 @@ def test_search_reports_the_copies_that_it_has_not_indexed(here, vhost, admin, m
     monkeypatch.setattr(upkeep, "_SMALL", 1)
     replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
     assert ("indexing", 3) in list_gaps(admin)
-    index_archives()
+    update_indexes()
     assert search(admin, "planted1")["total"] == 1
 
 
 def test_each_message_has_the_time_of_its_own_batch(here, vhost, admin):
     scan_queue(here, vhost)
-    replay(here, vhost, rate=4)
+    replay(here, vhost, rate=1)
     times = [search(admin, f"planted{number}")["items"][0]["story"][-1]["at"] for number in range(3)]
     assert times == sorted(times)
     assert len(set(times)) == LedgerBatch.objects.count() > 1
@@ -153,7 +153,7 @@ def test_text_of_a_canceled_peek_is_indexed_in_the_background(here, vhost, admin
     monkeypatch.setattr(peek_job, "_index_messages", lambda *_: 1 / 0)
     assert run_job_inline(peek_job.start_scan(here, vhost, "dead", 100, "maya")).state == "failed"
     assert "Indexing for search: 0 of 3" in Page.open(admin, build_queue_url(here, vhost)).text
-    index_archives()
+    update_indexes()
     assert search(admin, "planted1")["total"] == 1
     assert Job.objects.count() == 1
 

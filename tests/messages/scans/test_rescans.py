@@ -16,7 +16,7 @@ from brokers.messages.models import ArchiveSegment, GroupEvent, Reason, Scan
 from brokers.messages.store.segments import get_segments
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.dead_letters import replay, run_job_inline
-from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, scan_queue
+from tests.support.messages.scans import publish_failures, run_replay_job, scan_queue, update_indexes
 from tests.support.warren.pages import Page
 
 pytestmark = pytest.mark.gate
@@ -100,7 +100,7 @@ def test_large_archive_is_indexed_in_the_background(here, vhost, shop, admin, mo
     archiving.archive_messages(here, vhost, "dead", 9, "sam")
     page = Page.open(admin, f"/brokers/{here.pk}/archive", vhost=vhost, name="dead")
     assert "Indexing the archive: 0 of 9" in page.text
-    index_archives()
+    update_indexes()
     assert "Replay 9…" in Page.open(admin, page.address).links
 
 

@@ -12,7 +12,7 @@ from tests.messages.dead_letters.conftest import build_dead_letter_queue
 from tests.messages.pages.test_queue_page import build_queue_url, client_of
 from tests.support.builders import append_snapshot, make_user
 from tests.support.messages.dead_letters import replay
-from tests.support.messages.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.messages.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue, update_indexes
 from tests.support.warren.pages import Page
 
 pytestmark = pytest.mark.gate
@@ -199,7 +199,7 @@ def test_masked_secret_is_in_no_search_variant_or_export(here, vhost, shop, admi
     assert search(admin, secret)["total"] == 9
     MaskingRule.objects.create(kind="field", pattern="pin")
     assert search(admin, secret)["total"] == 0
-    run_scan_jobs()
+    update_indexes()
     assert [search(admin, query)["total"] for query in (secret, "pin:h*", "error:hunter", "autherror")] == [0, 0, 0, 9]
     urls = ["/dead-letters", "/dead-letters/search?q=got", "/dead-letters/search?q=got&export=1&download=1&masked=1"]
     for start in (build_queue_url(here, vhost), f"/brokers/{here.pk}/archive?vhost={vhost}&name=dead"):

@@ -28,7 +28,7 @@ from tests.support.messages.archive import (
     make_deliveries,
     read_body,
 )
-from tests.support.messages.scans import index_archives
+from tests.support.messages.scans import update_indexes
 from tests.support.warren.pages import signed_in
 
 ROWS = ArchivedMessage.objects.order_by("pk")
@@ -142,7 +142,7 @@ def test_a_backlog_has_its_group_before_and_after_it_is_indexed(shop):
         make_api_client(make_user("maya", Role.ADMINISTRATOR)).get(f"/brokers/{shop.pk}/inbox/{last}")["group"] == key
     )
     assert archiving.search_archive(ROWS.all(), group=key).count() == 101
-    index_archives()
+    update_indexes()
     assert ROWS.filter(group_key=key).count() == 101
 
 

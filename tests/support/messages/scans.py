@@ -50,13 +50,13 @@ def run_scan_jobs() -> list[Job]:
     return [run_job_inline(job) for job in Job.objects.filter(kind=SCAN, state__in=LIVE)]
 
 
-def index_archives() -> None:
-    """Run the periodic task that updates the archives' scans until it is no longer due."""
+def update_indexes() -> None:
+    """Run the periodic task that updates the scans until it is no longer due."""
     for _ in range(20):
         index_changed_scans()
         if not has_rows(CHANGED_SCANS, 0):
             return
-    raise AssertionError("An archive can't be indexed. See the log.")
+    raise AssertionError("A scan can't be indexed. See the log.")
 
 
 def run_replay_job() -> Job:
