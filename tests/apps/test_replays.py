@@ -110,8 +110,9 @@ class RunningApp:
         scan = scan_queue(self.broker, self.shop.vhost, app.dead_letter_queue)
         rows = build_group_rows(scan)
         assert {row.summary.title: row.scanned.count for row in rows} == app.groups
-        source = "" if app.is_ambiguous else app.queue
-        assert {row.summary.source_queue for row in rows} == {source}
+        [source] = {row.summary.source_queue for row in rows}
+        # An earlier replay's own route can settle an ambiguous source.
+        assert source == app.queue or (app.is_ambiguous and not source)
         assert select_messages(scan, Selection(query=f"source_queue:{app.queue}")).count == (5 if source else 0)
         assert app.group_page_text in Dialog(self.client, rows[0].url).text
         preview = fetch_preview(self.client, scan, app.queue if app.is_ambiguous else "")

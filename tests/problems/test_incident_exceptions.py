@@ -49,7 +49,7 @@ def test_republished_failures_join_the_queue_that_their_route_leads_to(shop, fai
     shop.wait("dead", 4)
     scan_queue(failing, shop.vhost)
     rows = {row.problem.source_queue: (row.count, [one.title for one in row.failures]) for row in list_problem_rows()}
-    assert rows == {"work": (2, [ERROR]), "refund": (1, ["BankError: no"]), "": (1, ["Both: no"])}
+    assert rows == {"work": (3, [ERROR, "Both: no"]), "refund": (2, ["BankError: no", "Both: no"])}
 
 
 @pytest.mark.parametrize("is_new", [True, False])

@@ -21,8 +21,7 @@ from brokers.findings.expected.cache import list_queues_with_expected_drops
 from brokers.findings.models import DetectorRecord, Occurrence
 from brokers.findings.storage import load_findings
 from brokers.jobs.models import Job
-from brokers.messages.content.grouping import VERSION
-from brokers.messages.content.job_grouping import load_job_reader
+from brokers.messages.content.models import JobGrouping
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.jobs.sources.archive_source import IN_DOUBT
 from brokers.messages.ledger import ledger
@@ -188,8 +187,8 @@ def check_messages(broker) -> None:
 
     job = Job.objects.get(title="old")
     assert load_attachment(job, ReplaySpec(vhost="/", queue="dead", is_edited=True)) == EDIT
-    versions = [load_job_reader(one, "/", "dead").grouping_version for one in (Job.objects.get(title="paused"), job)]
-    assert versions == [5, VERSION]
+    groupings = JobGrouping.objects.filter(job__title__in=("old", "paused"))
+    assert list(groupings.values_list("job__title", "version", "mapping")) == [("paused", 5, None)]
     first, second, third = (line.entry for line in ledger.iter_logged_messages(job.pk))
     assert (first.repeat, second.repeat) == (ledger.Repeat.REDELIVERED, ledger.Repeat.HANDLED_EARLIER)
     assert (first.doubt, second.doubt) == ("", Doubt.SENT)
