@@ -199,5 +199,6 @@ BREAKS: tuple[Break, ...] = (
         names=(_change_default("api", "POST /api/v1/alerts/channels default body.fallback", False, None),),
         results=(Result("webhooks/channel/body/fallback", True),),
     ),
+    Break("Erasing an archived message needs `last_copies`", unrecorded="No scenario erases a search result."),
     Break("Old page URLs no longer redirect", unrecorded="Page URLs aren't recorded."),
 )

@@ -157,6 +157,22 @@ def migrate_until_killed() -> None:
     run("prepare")
 
 
+def migrate_store_until_killed() -> None:
+    """Die while moving a peek, after its first segments."""
+    tables = import_module("brokers.messages.migrations.0048_move_into_one_store").Tables
+    write = tables.write_segment
+    numbers = count(1)
+
+    def write_and_die(*arguments, **values):
+        segment = write(*arguments, **values)
+        if next(numbers) == 2:
+            os.kill(os.getpid(), signal.SIGKILL)
+        return segment
+
+    tables.write_segment = write_and_die
+    run("prepare")
+
+
 def check_converted_rows() -> None:
     broker = Broker.objects.get(name="old")
     check_messages(broker)

@@ -88,6 +88,44 @@ def test_replay_of_1_1_continues_after_a_killed_conversion(old: Program) -> None
         assert receive(today, "orders.dlq") == [6, 7]
 
 
+@pytest.mark.parametrize("release", ["75d8a28b", BASELINE])
+def test_peek_archive_and_undo_copies_stay_searchable_after_a_killed_conversion(old: Program) -> None:
+    today = replace(old, server=replace(old.server, root=ROOT))
+    queue = f"/brokers/1/queues/{old.vhost}/orders.dlq"
+    old.dead_letter(600)
+    old.require("POST", f"{queue}/scan", {})
+    old.poll(f"{queue}/scan", lambda body: body["state"] == "ready")
+    archive(old, 3)
+    replay = run_replay(old, first=2)["body"]
+    assert receive(old) == [3, 4]
+    paths = [f"{queue}/scan/messages?page=2&page_size=200", f"{queue}/scan/messages?archived=true"]
+    before = [old.poll(path, lambda body: body["items"])["body"]["items"] for path in paths]
+    undo = old.require("GET", f"/replays/{replay['id']}/undo")["body"]
+    old.server.stop()
+
+    with pytest.raises(subprocess.CalledProcessError) as killed:
+        call(today, "migrate_store_until_killed")
+    assert killed.value.returncode == -signal.SIGKILL
+    with start(today):
+        after = [today.poll(path, lambda body: body["items"])["body"]["items"] for path in paths]
+        assert list(map(omit_group_keys, after)) == list(map(omit_group_keys, before))
+        assert undo.items() <= today.require("GET", f"/replays/{replay['id']}/undo")["body"].items()
+        found = [today.poll(f"/messages/search?q=order:{number}", lambda body: body["total"]) for number in (0, 4, 599)]
+        assert [[(one["state"], one["copies"]) for one in page["body"]["items"]] for page in found] == [
+            [("archived", [])],
+            [("replayed", ["undo"])],
+            [("queued", [])],
+        ]
+        today.require("POST", f"{queue}/scan", {})
+        today.poll(f"{queue}/scan", lambda body: body["state"] == "ready")
+        assert today.require("GET", "/messages/search?q=order")["body"]["total"] == 600
+
+
+def omit_group_keys(messages: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """A new grouping version can change them."""
+    return [message | {"group": None} for message in messages]
+
+
 def archive(program: Program, count: int) -> list[int]:
     path = f"/brokers/1/queues/{program.vhost}/orders.dlq/messages/take"
     return program.require("POST", path, {"count": count})["body"]["ids"]

@@ -8,6 +8,7 @@ import zlib
 from collections import Counter
 from collections.abc import Callable
 from contextlib import closing
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +51,12 @@ MIGRATED = {
         *(f"/tables/letters_tapslot/{name}" for name in ("release_requests", "released_exchange")),
         "/tables/letters_archivesettings/compaction",
     },
+    # The samples have only an unfinished read, which no page showed. `test_archive_upgrade.py` converts real peeks.
+    "letters.0048_move_into_one_store": {
+        "/decrypted/scans",
+        *(f"/tables/letters_scan{name}" for name in ("", "chunk", "group")),
+    },
+    "letters.0049_drop_other_stores": {"/tables/letters_replayedit"},
     "problems.0011_drop_check": {"/tables/problems_check"},
     "series.0004_drop_stale": {"/tables/series_span/stale"},
     "teams.0007_drop_stored_selections": {"/tables/teams_team/stored_selections"},
@@ -224,6 +231,24 @@ def remove_converted_expectations(table: dict[str, list[Any]], expected: dict[st
         del values[own:]
 
 
+def remove_new_store_rows(tables: dict[str, Any]) -> None:
+    """Leave out the segments of edits, and treat the keys of undo copies as the equal keys that they came from."""
+    keys = [
+        dict(zip(tables["letters_archivekey"], row, strict=True))
+        for row in zip(*tables["letters_archivekey"].values(), strict=True)
+    ]
+    archive_keys = {key["sealed_key"]: key["id"] for key in keys if key["reason"] == "archived"}
+    former = {key["id"]: archive_keys.get(key["sealed_key"]) for key in keys}
+    segments = tables["letters_archivesegment"]
+    segments["key_id"] = [former[pk] for pk in segments["key_id"]]
+    is_old = {
+        "letters_archivekey": [key["reason"] == "archived" for key in keys],
+        "letters_archivesegment": segments["key_id"],
+    }
+    for name, kept in is_old.items():
+        tables[name] = {column: list(compress(values, kept)) for column, values in tables[name].items()}
+
+
 def assert_same_data(
     actual: dict[str, Any], expected: dict[str, Any], *, audited: str = "", changed: frozenset[str] = frozenset()
 ) -> None:
@@ -235,6 +260,8 @@ def assert_same_data(
         remove_default_masking_rules(actual["tables"]["content_maskingrule"])
     if "health.0004_drop_newest_only" not in expected["migrations"]:
         remove_converted_expectations(actual["tables"]["health_expectation"], expected["tables"])
+    if "letters.0048_move_into_one_store" not in expected["migrations"]:
+        remove_new_store_rows(actual["tables"])
     ignored = changed.union(*(paths for name, paths in MIGRATED.items() if name not in expected["migrations"]))
     differences = list(find_differences(expected, actual, ignored | {"/migrations"}))
     assert not differences, "\n".join(differences[:30])

@@ -203,10 +203,12 @@ def _build_removal_events(
     scan: Scan, index: ScanIndex, removal: Removal, rows: list[int], group_ids: dict[int, int]
 ) -> Iterator[GroupEvent]:
     records = index.records[rows]
-    for number in np.unique(records["group"]).tolist():
+    groups = records["group"]
+    failed_s = records["failed_s"]
+    for number in np.unique(groups).tolist():
         if number not in group_ids:
             continue  # Regrouping has moved these messages to a group that the peek doesn't list.
-        times = records["failed_s"][records["group"] == number]
+        times = failed_s[groups == number]
         yield GroupEvent(
             group_id=group_ids[number],
             kind=removal.kind,

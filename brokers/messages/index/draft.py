@@ -19,7 +19,6 @@ from brokers.messages.index.records import (
     LoadedMessage,
     Removal,
     RemovalKind,
-    TextState,
     group_by_segment,
     to_count_column,
     to_origin,
@@ -73,7 +72,7 @@ class DraftBuilder:
         self._origins = index.records["origin"]
         # A message that a consumer held during the last read was missing only for a while.
         was_gone = index.build_mask_for_removals(lambda one: one.kind is RemovalKind.GONE and one != FORGOTTEN)
-        was_gone &= index.records["text"] != TextState.ERASED
+        was_gone &= index.unerased_mask
         self._matchers = [DigestMatcher(index, index.remaining_mask), DigestMatcher(index, was_gone)]
         size = store.get_peeked_segments(scan.pk).aggregate(size=Sum("stored_bytes", default=0))["size"]
         self._stored_bytes: int = size * int(index.remaining_mask.sum()) // max(1, len(index))
@@ -127,7 +126,8 @@ class DraftBuilder:
 
 def erase_unindexed_messages(scan: Scan, index: ScanIndex) -> None:
     """Erase the peeked messages of dropped rows and of failed reads. No read may be running."""
-    indexed = group_by_segment(index.records["origin"][index.records["text"] != TextState.ERASED])
+    origins = index.records["origin"]
+    indexed = group_by_segment(origins[index.unerased_mask])
     stored = store.get_peeked_segments(scan.pk)
     for pk, count in list(stored.values_list("pk", "count")):
         if pk not in indexed:
@@ -143,8 +143,11 @@ def apply_draft(scan: Scan, draft: Draft, report_progress: Callable[[int, int], 
     read = draft.read
     index = load_index(scan)
     growth = _update_known_rows(update, index, draft)
-    places = np.flatnonzero(~np.isin(draft.found["origin"], index.records["origin"]))
-    places = places[np.argsort(draft.found["origin"][places])]
+    origins = draft.found["origin"]
+    is_known = np.isin(origins, index.records["origin"])
+    order = np.argsort(origins)
+    is_new = ~is_known[order]
+    places = order[is_new]
     messages = _iter_new_messages(scan, draft, places, report_progress)
     is_small = len(places) <= SMALL_READ and draft.found["size"][places].sum() <= _SMALL_READ_BYTES
     update.add_all_messages(messages, with_text=bool(is_small))
@@ -174,16 +177,16 @@ def _update_known_rows(update: Update, index: ScanIndex, draft: Draft) -> Counte
     found = draft.found
     read = draft.read
     _, rows, places = np.intersect1d(records["origin"], found["origin"], return_indices=True)
-    returned = rows[records["removal"][rows] > 0]
+    numbers = records["removal"]
+    returned = rows[numbers[rows] > 0]
     # A partial read says nothing about the messages that it didn't reach, so they are forgotten.
-    removals = [
-        *index.removals,
-        FORGOTTEN,
-        FORGOTTEN if read.limit_reason else Removal(RemovalKind.GONE, read.scanned_ms),
-    ]
-    records["removal"][index.remaining_mask & (records["stored_ms"] <= read.scanned_ms)] = len(removals)
-    records["removal"][rows] = 0
-    records["removal"][np.flatnonzero(records["removal"])[: -store.MAX_MESSAGES]] = len(removals) - 1
+    missing = FORGOTTEN if read.limit_reason else Removal(RemovalKind.GONE, read.scanned_ms)
+    removals = [*index.removals, FORGOTTEN, missing]
+    was_stored_before = records["stored_ms"] <= read.scanned_ms
+    numbers[index.remaining_mask & was_stored_before] = len(removals)
+    numbers[rows] = 0
+    surplus = np.flatnonzero(numbers)[: -store.MAX_MESSAGES]
+    numbers[surplus] = len(removals) - 1
     records["position"][rows] = places + 1
     records["delivery_count"][rows] = found["delivery_count"][places]
     records["added"][returned] = update.editor.revision

@@ -179,16 +179,19 @@ class IndexEditor:
 def _build_tally(records: NDArray[Any], tokens: list[str]) -> Tally:
     times = records["failed_s"]
     last_s = int(times.max())
-    latest_id = int(records["origin"][times == last_s].max())
+    origins = records["origin"]
+    latest_id = int(origins[times == last_s].max())
     tally = Tally(len(records), latest=(last_s, latest_id), variants=_count_values(records["variant"]))
     if last_s > 0:
         known = times[times > 0]
         tally.first_s = int(known.min())
         step = 1 + (last_s - tally.first_s) // _TIME_POINTS
         tally.times = _count_values(known - (known - tally.first_s) % step)
-    for token, count in _count_values(records["token"]).items():
+    numbers = records["token"]
+    for token, count in _count_values(numbers).items():
         if token:
-            tally.came_back[tokens[token]] = count, int(times[records["token"] == token].max())
+            is_returned = numbers == token
+            tally.came_back[tokens[token]] = count, int(times[is_returned].max())
     return tally
 
 

@@ -117,6 +117,11 @@ class ScanIndex:
         return mask
 
     @property
+    def unerased_mask(self) -> Mask:
+        mask: Mask = self.records["text"] != TextState.ERASED
+        return mask
+
+    @property
     def known_mask(self) -> Mask:
         """Selects the remaining messages, and the removed ones that still have a history."""
         return ~self.build_mask_for_removals(lambda removal: removal == FORGOTTEN)
@@ -147,7 +152,9 @@ class ScanIndex:
     def list_rows(self, mask: Mask) -> Rows:
         """Return the selected rows in queue order."""
         rows = np.flatnonzero(mask)
-        return rows[np.argsort(self.records["position"][rows], kind="stable")]
+        positions = self.records["position"][rows]
+        order = np.argsort(positions, kind="stable")
+        return rows[order]
 
     @property
     def repeated_failures_mask(self) -> Mask:

@@ -9,7 +9,6 @@ from django.db.models import Q
 from brokers.messages.errors import ContentUnavailableError
 from brokers.messages.identity import hash_message
 from brokers.messages.index.index import DigestMatcher, ScanIndex, load_index
-from brokers.messages.index.records import TextState
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.ledger.ledger import MessageOutcome
@@ -75,5 +74,5 @@ class OriginalFinder:
             if scan := find_latest_scan(*self._place, is_archive=is_archive):
                 with suppress(ScanUnavailableError):
                     index = load_index(scan)
-                    scans.append((scan, index, DigestMatcher(index, index.records["text"] != TextState.ERASED)))
+                    scans.append((scan, index, DigestMatcher(index, index.unerased_mask)))
         return scans

@@ -116,7 +116,9 @@ class Stories:
             is_result[after] |= is_result[before]
             is_result[before] = False
         lasts = np.flatnonzero(is_result)
-        self._lasts = lasts[np.argsort(self._get_column("position")[lasts], kind="stable")]
+        positions = self._get_column("position")[lasts]
+        order = np.argsort(positions, kind="stable")
+        self._lasts = lasts[order]
         self.failed_s = self._get_column("failed_s")[self._lasts]
 
     def get_steps(self, number: int) -> list[Step]:

@@ -4,6 +4,8 @@ Each step is a transaction that marks its own progress, so a killed migration co
 keep their groups, and are analyzed again in the background.
 """
 
+from cryptography.exceptions import InvalidTag
+from django.core.exceptions import ObjectDoesNotExist
 import logging
 from collections import Counter, defaultdict, deque
 from itertools import batched
@@ -108,8 +110,12 @@ def convert(apps, schema_editor):
     # These jobs only applied new settings to a peek, which a periodic task now does.
     tables.jobs.filter(kind="scan", params__has_key="scan").delete()
     for pk in list(tables.scans.exclude(removed=CONVERTED).values_list("pk", flat=True)):
-        with transaction.atomic(using=tables.alias):
-            convert_scan(tables, tables.scans.get(pk=pk))
+        try:
+            with transaction.atomic(using=tables.alias):
+                convert_scan(tables, tables.scans.get(pk=pk))
+        except InvalidTag, ObjectDoesNotExist:
+            logger.warning("Discarded scan %s, because it is damaged.", pk)
+            discard_scan(tables, pk)
 
 
 def give_undo_copies_their_keys(tables):
@@ -138,7 +144,7 @@ def convert_edit(tables, row):
     except InvalidToken:
         logger.warning("Discarded the edited message of job %s, because its key is not in the key list.", job.pk)
         return
-    place = {"broker_id": job.broker_id, "vhost": job.params["vhost"], "queue": job.params["queue"]}
+    place = {"broker_id": job.broker_id, "vhost": job.params.get("vhost", ""), "queue": job.params.get("queue", "")}
     key = tables.keys.create(**place, reason="edit", sealed_key=create_sealed_key())
     slots = [(b"", b"", edit["properties"], edit["body"])]
     tables.write_segment(key, slots, job_id=job.pk, stored_ms=job.created_ms)
@@ -148,13 +154,16 @@ def convert_scan(tables, scan):
     chunks = Chunks(tables, scan)
     has_content = scan.is_archive or scan.is_ready or chunks.rows.filter(kind="draft").exists()
     if chunks.cipher is None or not scan.expires_ms or not has_content:
-        # An archive's scan is built again, and a peek's messages are still in their queue.
-        chunks.rows.delete()
-        scan.delete()
+        discard_scan(tables, scan.pk)
     elif scan.is_archive:
         convert_archive_scan(tables, scan, chunks)
     else:
         convert_peek(tables, scan, chunks)
+
+
+def discard_scan(tables, pk):
+    """An archive's scan is built again, and a peek's messages are still in their queue."""
+    tables.scans.filter(pk=pk).delete()
 
 
 def widen(packed, columns):
