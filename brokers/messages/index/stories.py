@@ -19,6 +19,7 @@ from brokers.jobs.models import Job
 from brokers.messages.index.actions import get_removal_kind
 from brokers.messages.index.index import Mask, Rows, ScanIndex
 from brokers.messages.index.records import Removal, RemovalKind, to_position, to_segment_ids
+from brokers.messages.ledger import ledger
 from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.models import Reason, Scan, ScanKind
 from brokers.messages.store.segments import get_queue_keys, get_segments
@@ -71,6 +72,8 @@ class Step:
     stored_ms: int
     job: MessageJob | None
     removal: Removal | None
+    # Set if the message's undo copy was put back in the queue, which no scan may have seen.
+    put_back: Removal | None
     # What is left of the stay. If no peek or archive knew the message, the first copy is the step's own row.
     copies: tuple[Copy, ...]
 
@@ -92,6 +95,7 @@ class Stories:
 
     def __init__(self, matches: Sequence[Matches]) -> None:
         self.load_job = cache(_load_job)
+        self._load_put_backs = cache(_load_put_backs)
         self._matches = matches
         keys = get_queue_keys(*matches[0].scan.place)
         segments = get_segments(Reason.UNDO, Reason.EDIT).filter(key__in=keys)
@@ -212,8 +216,9 @@ class Stories:
         removal = step.removal
         if removal is None:
             return []
-        mark = step.group_key + step.replay_token if removal.kind is RemovalKind.PUT_BACK else step.digest
-        ways: list[_Way] = [(removal.kind, mark)]
+        ways: list[_Way] = [(removal.kind, step.digest)]
+        if removal.kind is RemovalKind.PUT_BACK or step.put_back:
+            ways.append((RemovalKind.PUT_BACK, step.group_key + step.replay_token))
         if found := self.load_job(removal.job_id or 0):
             ways.append(("job", found.job.pk))
             if removal.kind is RemovalKind.REPLAYED:
@@ -233,17 +238,22 @@ class Stories:
             copies.insert(0, self._get_copy(at))
             if copies[0].reason is not Reason.ARCHIVED:
                 removal = _build_removal(job, stored_ms)
+        digest = bytes(record["digest"])
+        put_back = None
+        if removal and removal.job_id and all(copy.reason is not Reason.UNDO for copy in copies):
+            put_back = self._load_put_backs(removal.job_id).get(digest)
         return Step(
             source.scan,
             index,
             row,
-            bytes(record["digest"]).hex(),
+            digest.hex(),
             index.group_keys[record["group"]],
             index.tokens[record["token"]],
             int(record["failed_s"]),
             stored_ms,
             job,
             removal,
+            put_back,
             tuple(copies),
         )
 
@@ -262,6 +272,22 @@ class Stories:
 def _load_job(pk: int) -> MessageJob | None:
     job = Job.objects.filter(pk=pk, kind=REPLAY).first() if pk else None
     return MessageJob(job, parse_replay_spec(job.params)) if job else None
+
+
+def _load_put_backs(job_id: int) -> dict[bytes, Removal]:
+    """Return when a job's undo copies were put back in their queue, by digest."""
+    found: dict[bytes, Removal] = {}
+    for job in Job.objects.filter(kind=REPLAY, pk__gt=job_id, params__undo_of=job_id):
+        spec = parse_replay_spec(job.params)
+        if spec.is_put_back and not spec.archives:
+            lines = ledger.iter_logged_messages(job.pk, ledger.ARRIVED)
+            for at_ms, batch in groupby(lines, lambda line: line.written_ms):
+                removal = Removal(RemovalKind.PUT_BACK, at_ms, job.by_whom, job.pk)
+                found.update((line.entry.digest, removal) for line in batch)
+        else:
+            # A job that replays the copies again takes them over.
+            found |= _load_put_backs(job.pk)
+    return found
 
 
 def _build_removal(found: MessageJob | None, at_ms: int) -> Removal:

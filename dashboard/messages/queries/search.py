@@ -187,9 +187,11 @@ class Search:
         for step, text in zip(steps, texts, strict=True):
             before = story[-1].kind if story else ""
             story += _describe_arrival(step, text.failure or shown.failure, before)
-            if removal := step.removal:
+            for removal in filter(None, (step.removal, step.put_back)):
                 story.append(self._describe_removal(removal, stories.load_job(removal.job_id or 0)))
-        state = last.removal.kind.value if last.removal else "queued" if last.scan.is_peek else "archived"
+        state = "queued" if last.scan.is_peek else "archived"
+        if last.removal:
+            state = (last.put_back or last.removal).kind.value
         label = LABELS[state]
         url = "" if last.removal else _get_message_url(last)
         if state == "queued" and (deleted_ms := self._find_deletion_ms(last.scan)):

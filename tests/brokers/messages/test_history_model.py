@@ -8,7 +8,14 @@ import pytest
 from django.test import Client
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    invariant,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
 
 from brokers.jobs.models import Job
 from brokers.messages.identity import hash_message
@@ -17,7 +24,6 @@ from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.attachment import Attachment
-from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.replay_job import start_replay
 from brokers.messages.ledger.spec import (
     ArchiveSpec,
@@ -61,7 +67,6 @@ BACK = Target("queue", queue="back")
 SOMETIMES = st.none() | st.none() | ACCIDENTS
 FEW = st.integers(1, 4)
 CHOICE = st.integers(0, 50)
-_CERTAIN = {MessageOutcome.SENT, MessageOutcome.DELETED}
 
 
 def build_body(name):
@@ -85,11 +90,20 @@ class HistoryMachine(RuleBasedStateMachine):
         self.row = make_broker("model")
         self.arrived = Counter()
         self.doubled = set()
-        self.erased = set()
         # The messages that have left the queue without Warren since the last peek.
         self.expired = Counter()
         self.arrive(6, is_twin=False)
         self.arrive(2, is_twin=True)
+
+    @initialize(peeks=st.booleans(), archives=st.booleans(), deletes=st.booleans())
+    def start_with_undo_copies(self, peeks, archives, deletes):
+        """Otherwise, few sequences would get as far as putting a copy back."""
+        if peeks:
+            self.peek(100, None)
+        if archives:
+            self.archive(4, is_job=False, accident=None)
+            update_indexes()
+        self.replay_or_delete(3, from_archive=archives, deletes=deletes, keeps_undo=True, accident=None)
 
     def teardown(self):
         for table in (Broker, Job, QueueHold):
@@ -116,7 +130,6 @@ class HistoryMachine(RuleBasedStateMachine):
                 Delivery(0, False, b"", b"dead", encode_properties(properties), build_body(name))
             )
             self.arrived[name] += 1
-            self.erased.discard(name)
 
     @rule(count=FEW)
     def expire_in_queue(self, count):
@@ -200,7 +213,6 @@ class HistoryMachine(RuleBasedStateMachine):
         else:
             del before[name]
             assert self.in_archive() == before
-            # A message that no peek has seen can be in the queue, and is stored again by the next read.
             assert name.encode() not in read_all_tables()
 
     def run(self, spec, accident, attachment=None):
@@ -247,6 +259,9 @@ class HistoryMachine(RuleBasedStateMachine):
             assert count <= self.arrived[name] or name in self.doubled, [one for one in results if one[0] == name]
         queued = Counter(name for name, result in results if result["state"] == "queued")
         assert set(queued - self.at(b"dead") - self.expired) <= self.doubled
+        left = Counter(name for name, result in results if result["state"] in {"deleted", "replayed"})
+        for name in left.keys() - self.doubled:
+            assert left[name] + self.at(b"dead")[name] + self.in_archive()[name] <= self.arrived[name], results
         archived = Counter(name for name, result in results if result["state"] == "archived")
         assert not self.in_archive() - archived
         assert set(archived - self.in_archive()) <= self.doubled

@@ -54,6 +54,17 @@ def test_messages_that_were_put_back_are_in_the_queue_again(here, vhost, shop, a
     assert tell_story(admin, "planted1") == ("replayed", ["failed", "deleted", "put_back", "replayed maya"])
 
 
+def test_put_back_shows_without_a_peek(here, vhost, admin):
+    archiving.archive_messages(here, vhost, "dead", 3, "sam")
+    update_indexes()
+    sent = replay(here, vhost, from_archive=True, keeps_undo=True)
+    replay(here, vhost, kind=PutBackSpec, undo_of=sent.pk)
+    story = ["failed", "archived sam", "replayed", "put_back"]
+    assert tell_story(admin, "planted1") == ("put_back", story)
+    scan_queue(here, vhost)
+    assert tell_story(admin, "planted1") == ("queued", story)
+
+
 def test_erasing_names_the_last_copy_of_a_waiting_message(here, vhost, admin):
     archiving.archive_messages(here, vhost, "dead", 3, "sam")
     update_indexes()
