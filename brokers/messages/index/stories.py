@@ -209,7 +209,7 @@ class Stories:
             ways.append((RemovalKind.DELETED, step.digest))
         if not step.scan.is_peek:
             ways.append((RemovalKind.ARCHIVED, step.digest))
-        ways.append((RemovalKind.PUT_BACK, step.group_key + step.replay_token))
+        ways += _list_put_back_ways(step)
         return [*ways, ("token", step.replay_token)] if step.replay_token else ways
 
     def _list_ways_out(self, step: Step) -> list[_Way]:
@@ -218,7 +218,7 @@ class Stories:
             return []
         ways: list[_Way] = [(removal.kind, step.digest)]
         if removal.kind is RemovalKind.PUT_BACK or step.put_back:
-            ways.append((RemovalKind.PUT_BACK, step.group_key + step.replay_token))
+            ways += _list_put_back_ways(step)
         if found := self.load_job(removal.job_id or 0):
             ways.append(("job", found.job.pk))
             if removal.kind is RemovalKind.REPLAYED:
@@ -272,6 +272,11 @@ class Stories:
 def _load_job(pk: int) -> MessageJob | None:
     job = Job.objects.filter(pk=pk, kind=REPLAY).first() if pk else None
     return MessageJob(job, parse_replay_spec(job.params)) if job else None
+
+
+def _list_put_back_ways(step: Step) -> list[_Way]:
+    """Putting back can add headers, and new settings can change the group."""
+    return [(RemovalKind.PUT_BACK, step.digest), (RemovalKind.PUT_BACK, step.group_key + step.replay_token)]
 
 
 def _load_put_backs(job_id: int) -> dict[bytes, Removal]:

@@ -14,6 +14,7 @@ from brokers.messages.ledger.spec import DeleteSpec, PutBackInArchiveSpec, PutBa
 from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.store.space import measure_archive_space
 from brokers.registry.models import BrokerObject
+from brokers.topology.stored import refresh_stored_topology
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.messages.scans.test_search import search, tell_story
 from tests.support.messages.dead_letters import replay, run_job_inline
@@ -55,6 +56,7 @@ def test_messages_that_were_put_back_are_in_the_queue_again(here, vhost, shop, a
 
 
 def test_put_back_shows_without_a_peek(here, vhost, admin):
+    refresh_stored_topology(here, vhost)
     archiving.archive_messages(here, vhost, "dead", 3, "sam")
     update_indexes()
     sent = replay(here, vhost, from_archive=True, keeps_undo=True)
