@@ -12,14 +12,19 @@ import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
+
+import requests
 
 from benchmarks.support.isolation import set_up_django, working_folder
 from benchmarks.support.results import Result
 
 _OTHER_QUEUES = [f"other-{number}.dlq" for number in range(19)]
+_USERS = 20
 _NEWEST = "ORD-991234"
 
 
@@ -87,8 +92,13 @@ class _User:
     def triage(self) -> None:
         for name in _OTHER_QUEUES:
             self._scan(name)
-        with self._step("Scan the queue"):
-            scan = self._scan("dead")
+        path = f"{self._queues}/dead/scan"
+        with self._step("Read and group the queue"):
+            self._call("POST", path, {})
+            while (status := self._call("GET", path))["state"] == "running" and not status["scan"]:
+                time.sleep(0.5)
+        with self._step("Index it for search"):
+            scan = self._wait(path, "ready")["scan"]
         print(f"  read {scan['messages']:,} of {scan['queue_depth']:,}")
         is_archived = not scan["complete"]
         flag = f"archived={int(is_archived)}"
@@ -106,6 +116,11 @@ class _User:
         self._time_page("Dead letters page", "/dead-letters")
         self._time_page("Largest group", group)
         self._time_page("Group by a unique field", f"{group}&by=body.order_id")
+        with self._step(f"{_USERS} users list the messages"), ThreadPoolExecutor(_USERS) as pool:
+            url = f"{self._server.url}/brokers/1/dead-letters/messages?vhost={self._vhost}&name=dead&{flag}"
+            open_page = partial(requests.get, cookies=self._browser.cookies, timeout=300)
+            assert all(response.ok for response in pool.map(open_page, [url] * 3 * _USERS))
+        print(f"  the web process has had at most {_read_peak_mb(self._server.child_pids()['web']):.0f} MB resident")
         with self._step("Export"):
             response = self._api.get(
                 f"{self._server.url}/api/v1{self._queues}/dead/scan/export?masked=true&{flag}", stream=True
@@ -172,3 +187,7 @@ class _User:
 
 def _read_anonymous_mb(pid: int) -> float:
     return int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss_Anon:")[1].split()[0]) * 1024 / 1e6
+
+
+def _read_peak_mb(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) * 1024 / 1e6
