@@ -28,7 +28,9 @@ def mark_changed(broker_id: int, vhost: str, queue: str, kind: ScanKind, *, is_a
 def on_store_changed(
     broker_id: int, vhost: str, queue: str, reason: Reason, *, is_append: bool = False, **_: object
 ) -> None:
-    if reason == Reason.ARCHIVED:
+    scans = get_queue_scans(broker_id, vhost, queue)
+    if reason in {Reason.UNDO, Reason.EDIT}:
+        request_update(scans.filter(kind=ScanKind.COPIES))
+    # Safety copies are in the archive's segments.
+    elif reason == Reason.ARCHIVED and (is_append or not request_update(scans.exclude(kind=ScanKind.PEEK))):
         mark_changed(broker_id, vhost, queue, ScanKind.ARCHIVE, is_append=is_append)
-    if reason != Reason.PEEKED and not is_append:
-        request_update(get_queue_scans(broker_id, vhost, queue).filter(kind=ScanKind.COPIES))

@@ -129,6 +129,6 @@ def _erase_from_segments(positions: Iterable[tuple[int | None, int | None]], key
     stored = [(segment_id, slot) for segment_id, slot in positions if segment_id is not None and slot is not None]
     ids = {segment_id for segment_id, _ in stored}
     used = set(ArchivedMessage.objects.filter(segment__in=ids).values_list("segment", flat=True).distinct())
-    segments.erase_positions(position for position in stored if position[0] in used)
+    segments.erase_locked_positions(position for position in stored if position[0] in used)
     if unused := ids - used:
         segments.delete_locked_segments(unused, keys)

@@ -142,12 +142,17 @@ def record_damage_after_rollback() -> Iterator[None]:
 @transaction.atomic(savepoint=False)
 def erase_positions(positions: Iterable[Position]) -> None:
     """Rewrite segments without these messages, or delete them if none remain. Raises ArchiveUnreadableError."""
+    listed = list(positions)
+    _report_change(_lock_segments({segment_id for segment_id, _ in listed}))
+    erase_locked_positions(listed)
+
+
+def erase_locked_positions(positions: Iterable[Position]) -> None:
+    """Like `erase_positions`, for a caller that has locked the keys and reports the change."""
     erased: defaultdict[int, list[int]] = defaultdict(list)
     for segment_id, slot in positions:
         erased[segment_id].append(slot)
-    stored = _lock_segments(erased)
-    _report_change(stored)
-    for segment in stored.select_related("key").iterator(chunk_size=4):
+    for segment in ArchiveSegment.objects.filter(pk__in=erased).select_related("key").iterator(chunk_size=4):
         slots = _unseal_slots(segment)
         for slot in erased[segment.pk]:
             slots[slot] = None
