@@ -290,7 +290,7 @@ def test_search_and_erasure_agree_with_the_model(model, monkeypatch):
     run_state_machine_as_test(
         Machine,
         settings=settings(
-            max_examples=int(__import__("os").environ.get("EX", 0)) or scale_examples(30),
+            max_examples=scale_examples(100, quick=5),
             stateful_step_count=14,
             deadline=None,
             derandomize=True,

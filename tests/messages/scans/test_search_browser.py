@@ -41,3 +41,22 @@ def test_user_finds_an_unscanned_message_and_exports_its_variant(shop_dashboard,
         page.get_by_role("dialog").get_by_role("link", name="Download").click()
     lines = download.value.path().read_text().splitlines()
     assert [json.loads(json.loads(line)["body"])["order"] for line in lines] == list(range(991220, 991240, 2))
+
+
+def test_user_confirms_erasing_the_last_copy_separately(shop_dashboard, any_broker, page, vhost):
+    with closing(Shop(any_broker, vhost)) as shop:
+        publish_failures(shop, [("Timeout", {"customer": f"{vhost}-{number}"}) for number in range(2)])
+        count = shop.count("dead")
+    sign_in_page(page, shop_dashboard)
+    wait_for_dead_letter_queue(page, f"{shop_dashboard.url}/brokers/1/dead-letters/queue?vhost={vhost}&name=dead")
+    take = f"{shop_dashboard.url}/api/v1/brokers/1/queues/{vhost}/dead/messages/take"
+    assert shop_dashboard.api(shop_dashboard.token()).post(take, json={"count": count}).ok
+    page.goto(f"{shop_dashboard.url}/dead-letters/search?q={vhost}-1")
+    page.get_by_role("link", name="Erase…").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_role("checkbox", name="Erase the last copy").check()
+    assert find_axe_violations(page) == []
+    dialog.get_by_role("button", name="Continue").click()
+    expect(dialog).to_contain_text("(last copy)")
+    dialog.get_by_role("button", name="Erase all copies").click()
+    expect(page.get_by_text("No known message matches this search.")).to_be_visible()
