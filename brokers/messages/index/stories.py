@@ -57,6 +57,10 @@ class Copy:
     index: ScanIndex
     row: int
 
+    @property
+    def job_id(self) -> int:
+        return int(self.index.records["job"][self.row])
+
 
 @dataclass(frozen=True, slots=True)
 class Step:

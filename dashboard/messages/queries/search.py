@@ -105,6 +105,8 @@ class SearchResult:
     story: list[StoryEvent]
     copies: list[KeptCopy]
     url: str
+    # The job that has an undo copy of the last step.
+    undo_job_id: int | None
 
     @property
     def is_waiting(self) -> bool:
@@ -199,8 +201,19 @@ class Search:
             state = "gone"
             label = _QUEUE_DELETED
         copies = [KeptCopy(_COPY_KINDS[copy.reason], copy.expires_ms) for step in steps for copy in step.copies]
+        undo_job_id = next((copy.job_id for copy in last.copies if copy.reason is Reason.UNDO), None)
         return SearchResult(
-            last.scan, state, label, last.digest, last.group_key, shown.message_id, shown.preview, story, copies, url
+            last.scan,
+            state,
+            label,
+            last.digest,
+            last.group_key,
+            shown.message_id,
+            shown.preview,
+            story,
+            copies,
+            url,
+            undo_job_id,
         )
 
     def _read_step(self, step: Step) -> _ShownText:

@@ -61,7 +61,7 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
         "results": [
             (
                 one,
-                _build_replay_url(actor.rights, one.scan, Selection(digests=(one.digest,))) if one.is_waiting else "",
+                _offer_replay(actor.rights, one),
                 offer_replay(one.scan, one.group_key) if one.is_waiting else None,
                 _build_erase_url(actor.rights, one, query),
             )
@@ -87,6 +87,17 @@ def _build_erase_url(rights: Rights, result: SearchResult, query: str) -> str:
 def _build_replay_url(rights: Rights, scan: Scan, selection: Selection) -> str:
     actions = get_allowed_actions(rights, scan, selection)
     return f"{reverse('pages:replay_selection', args=[scan.broker_id])}?{actions.query}" if actions.can_replay else ""
+
+
+def _offer_replay(rights: Rights, result: SearchResult) -> str:
+    """Return the URL that replays only this message, from wherever Warren can get it."""
+    scan = result.scan
+    if result.is_waiting:
+        return _build_replay_url(rights, scan, Selection(digests=(result.digest,)))
+    if result.undo_job_id is None or not rights.has_permission(Permission.REPLAY, scan.broker_id, scan.vhost):
+        return ""
+    values = {"vhost": scan.vhost, "name": scan.queue, "undo_of": result.undo_job_id, "digest": result.digest}
+    return reverse("pages:replay_selection", args=[scan.broker_id], query=values)
 
 
 def _offer_group_replay(rights: Rights, coverage: Coverage, scan: Scan, key: str) -> _GroupReplay | None:

@@ -16,6 +16,7 @@ from brokers.messages.store.space import measure_archive_space
 from brokers.registry.models import BrokerObject
 from brokers.topology.stored import refresh_stored_topology
 from tests.messages.pages.test_queue_page import build_queue_url
+from tests.messages.replays.dialogs import Dialog
 from tests.messages.scans.test_search import search, tell_story
 from tests.support.messages.dead_letters import replay, run_job_inline
 from tests.support.messages.scans import publish_failures, run_replay_job, scan_queue, update_indexes
@@ -106,6 +107,18 @@ def test_undo_copy_that_no_peek_saw_is_found_and_erased(here, vhost, admin):
     assert "Erased 1 copy" in open_search(admin, "planted1").follow("Erase…").press("Erase all copies").text
     tables = read_all_tables()
     assert (b"planted1" in tables, b"planted2" in tables) == (False, True)
+
+
+def test_deleted_message_can_be_replayed_alone(here, vhost, shop, admin):
+    replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    Dialog(admin, open_search(admin, "planted1").links["Replay…"]).submit().submit(do="start")
+    run_replay_job()
+    assert shop.bodies("work") == [b'{"customer": "planted1"}']
+    assert [search(admin, f"planted{number}")["items"][0]["state"] for number in range(3)] == [
+        "deleted",
+        "replayed",
+        "deleted",
+    ]
 
 
 def test_search_reports_the_copies_that_it_has_not_indexed(here, vhost, admin, monkeypatch):
