@@ -48,11 +48,12 @@ def find_unreadable_segments(using: str) -> QuerySet[ArchiveSegment]:
 def count_losses(segments: QuerySet[ArchiveSegment]) -> list[MessageLoss]:
     """Count the messages in these segments by kind and queue."""
     rows = ArchivedMessage.objects.filter(segment__in=segments).values_list("broker__name", "vhost", "queue")
-    undo = segments.filter(key__reason=Reason.UNDO).values_list("key__broker__name", "key__vhost", "key__queue")
+    of_jobs = segments.values_list("key__broker__name", "key__vhost", "key__queue")
     kinds = {
         "archived messages": sorted(rows.exclude(place=Place.COPY).annotate(Count("pk"))),
         "safety copies": sorted(rows.filter(place=Place.COPY).annotate(Count("pk"))),
-        "undo copies": sorted(undo.annotate(Sum("count"))),
+        "undo copies": sorted(of_jobs.filter(key__reason=Reason.UNDO).annotate(Sum("count"))),
+        "edited messages": sorted(of_jobs.filter(key__reason=Reason.EDIT).annotate(Sum("count"))),
     }
     return [
         MessageLoss(f"{kind} from {queue} ({broker}, vhost {vhost})", count)

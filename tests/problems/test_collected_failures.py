@@ -100,4 +100,4 @@ def test_undoing_a_deletion_does_not_reopen_its_group(scene):
     update_indexes()
     run_job_inline(start_undo_put_back(get_command_line_actor(), deletion))
     update_indexes()
-    assert (Scan.objects.get().count, scene.group.state) == (1, "resolved")
+    assert (Scan.objects.get(kind="archive").count, scene.group.state) == (1, "resolved")

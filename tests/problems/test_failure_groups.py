@@ -386,7 +386,7 @@ def test_masking_and_channel_setting_apply_at_each_attempt(scene):
     assert "7719004" in scene.notify()[0]["text"]
     MaskingRule.objects.create(kind="regex", pattern="7719004")
     assert scene.deliver() == []
-    run_scan_jobs()
+    update_indexes()
     [sent] = scene.deliver()
     assert "7719004" not in str(sent)
     assert "CardError: declined" in sent["text"]

@@ -3,11 +3,12 @@
 Removals are derived from the ledgers and the archive, so they cover the pages, the API and the commands alike.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from hashlib import blake2b
+from heapq import merge
 from itertools import groupby, islice
+from operator import itemgetter
 from typing import Final
 
 import numpy as np
@@ -16,12 +17,13 @@ from numpy.typing import NDArray
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
+from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.index.copies import iter_job_messages, list_origins
 from brokers.messages.index.index import DigestMatcher, Mask, ScanIndex, load_index
 from brokers.messages.index.records import Removal, RemovalKind, group_by_segment
 from brokers.messages.index.segments import iter_scanned_messages
-from brokers.messages.index.store import find_latest_scan, get_peeked_segments
-from brokers.messages.index.update import STEP_MESSAGES, Update
+from brokers.messages.index.store import ScanUnavailableError, find_latest_scan, get_peeked_segments
+from brokers.messages.index.update import SMALL_READ, STEP_MESSAGES, Update
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
@@ -33,6 +35,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import BrokerObject
 
 _MAX_FAILURE_POINTS: Final = 240
+_INCOMPLETE: Final = "incomplete"
 
 
 def get_removal_kind(spec: Spec) -> RemovalKind:
@@ -68,8 +71,13 @@ def apply_actions(scan: Scan) -> bool:
     state = _compute_fingerprint(scan)
     if state == scan.removals_state:
         return True
-    is_complete = _add_put_back_messages(scan)
-    _replace_removals(scan, state if is_complete else "")
+    try:
+        is_complete = _add_put_back_messages(scan)
+    except ArchiveUnreadableError as error:
+        raise ScanUnavailableError(error.detail) from error
+    # That reads whole ledgers, so the steps between the first and the last skip it.
+    if is_complete or scan.removals_state != _INCOMPLETE:
+        _replace_removals(scan, state if is_complete else _INCOMPLETE)
     return is_complete
 
 
@@ -92,7 +100,8 @@ def _add_put_back_messages(scan: Scan) -> bool:
     last = int(index.records["position"].max(initial=0))
     messages = enumerate(iter_job_messages(origins), last + 1)
     update = Update(scan)
-    is_complete = update.add_messages(message._replace(position=position) for position, message in messages)
+    numbered = (message._replace(position=position) for position, message in messages)
+    is_complete = update.add_messages(numbered, with_text=len(origins) <= SMALL_READ)
     update.commit()
     return is_complete
 
@@ -156,35 +165,48 @@ def _compute_fingerprint(scan: Scan) -> str:
 
 
 def _iter_queue_removals(scan: Scan, index: ScanIndex, among: Mask) -> Iterator[tuple[Removal, list[int]]]:
-    """Yield each batch that left the queue, with its rows."""
+    """Yield each batch that left the queue, with its rows. A message that was put back can leave a second time."""
     if not among.any():
         return
     matcher = DigestMatcher(index, among)
-    is_archived_by_job = np.zeros(len(index), np.bool_)
-    for job in _get_replays_since_scan(scan).order_by("pk"):
-        spec = parse_replay_spec(job.params)
-        if spec.from_archive:
-            continue
-        kind = get_removal_kind(spec)
+    jobs = [(job, parse_replay_spec(job.params)) for job in _get_replays_since_scan(scan).order_by("pk")]
+    readers = [(job, get_removal_kind(spec)) for job, spec in jobs if not spec.from_archive]
+    # How often the ledgers account for an archived message, at the first row that has its digest.
+    logged = np.zeros(len(index), np.int32)
+    for _, digest in _iter_logged_removals(scan, [one for one in readers if one[1] is RemovalKind.ARCHIVED]):
+        if (row := matcher.find(digest)) is not None:
+            logged[row] += 1
+
+    def is_unlogged(departure: tuple[Removal, bytes]) -> bool:
+        row = matcher.find(departure[1])
+        if row is not None and logged[row]:
+            logged[row] -= 1
+            return False
+        return True
+
+    streams = _iter_logged_removals(scan, readers), filter(is_unlogged, _iter_archived_removals(scan))
+    for removal, batch in groupby(merge(*streams, key=lambda departure: departure[0].at_ms), itemgetter(0)):
+        yield removal, [row for _, digest in batch if (row := matcher.claim(digest, removal.at_ms)) is not None]
+
+
+def _iter_logged_removals(scan: Scan, jobs: Sequence[tuple[Job, RemovalKind]]) -> Iterator[tuple[Removal, bytes]]:
+    for job, kind in jobs:
         lines = ledger.iter_logged_messages(job.pk, ledger.LEFT, Q(written_ms__gte=scan.scanned_ms))
         for at_ms, batch in groupby(lines, lambda line: line.written_ms):
-            rows = [row for line in batch if (row := matcher.claim(line.entry.digest, at_ms)) is not None]
-            is_archived_by_job[rows] = kind is RemovalKind.ARCHIVED
-            yield Removal(kind, at_ms, job.by_whom, job.pk), rows
-    counted = DigestMatcher(index, is_archived_by_job)
-    batches: defaultdict[Removal, list[int]] = defaultdict(list)
+            removal = Removal(kind, at_ms, job.by_whom, job.pk)
+            yield from ((removal, line.entry.digest) for line in batch)
+
+
+def _iter_archived_removals(scan: Scan) -> Iterator[tuple[Removal, bytes]]:
     archived = _get_archived_messages(scan).filter(archived_ms__gt=scan.scanned_ms).order_by("archived_ms", "pk")
     # The ledger already accounts for the copies that a replay stored.
     archived = archived.exclude(place=Place.COPY, job__isnull=False, rescue_digest=None)
-    for archived_ms, by_whom, stored, rescue in archived.values_list(
-        "archived_ms", "archived_by", "digest", "rescue_digest"
-    ).iterator():
-        digest = (
-            _map_rescue_digests(scan, scan.scanned_ms).get(bytes(rescue), bytes(stored)) if rescue else bytes(stored)
-        )
-        if counted.claim(digest) is None and (row := matcher.claim(digest, archived_ms)) is not None:
-            batches[Removal(RemovalKind.ARCHIVED, archived_ms, by_whom)].append(row)
-    yield from batches.items()
+    rows = archived.values_list("archived_ms", "archived_by", "digest", "rescue_digest")
+    for archived_ms, by_whom, stored, rescue in rows.iterator():
+        digest = bytes(stored)
+        if rescue:
+            digest = _map_rescue_digests(scan, scan.scanned_ms).get(bytes(rescue), digest)
+        yield Removal(RemovalKind.ARCHIVED, archived_ms, by_whom), digest
 
 
 @lru_cache(maxsize=2)

@@ -13,7 +13,7 @@ from django.db.models import F
 from brokers.core.clock import HOUR_MS
 from brokers.messages.index.editor import IndexEditor
 from brokers.messages.index.layout import Block
-from brokers.messages.index.records import Removal, RemovalKind, TextState, iter_spans
+from brokers.messages.index.records import NO_ORIGIN, Removal, RemovalKind, TextState, iter_spans
 from brokers.messages.index.store import KEPT_MS
 from brokers.messages.models import EXPIRY, FailureGroup, GroupEvent
 
@@ -113,4 +113,6 @@ class Departures:
         editor.erased_groups |= groups
         records["text"][is_erased] = TextState.ERASED
         records["route"][is_erased] = 0
+        if editor.scan.is_peek:
+            records["origin"][is_erased] = NO_ORIGIN
         rows.packed = bytearray(records[~is_dropped].tobytes())

@@ -25,15 +25,13 @@ from brokers.messages.index.records import (
     to_position,
 )
 from brokers.messages.index.segments import MessageLoader, truncate_body
-from brokers.messages.index.update import Update
+from brokers.messages.index.update import SMALL_READ, Update
 from brokers.messages.models import Reason, Scan, ScanChunk
 from brokers.messages.store import segments
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 # How many reads' scan IDs still work in actions.
 _MAX_READS: Final = 3000
-# Up to this many new messages and bytes get their text together with their groups.
-SMALL_READ: Final = 1000
 _SMALL_READ_BYTES: Final = 8 << 20
 _FOUND: Final = np.dtype([("origin", "<i8"), ("digest", DIGEST), ("size", "<u4"), ("delivery_count", "<i4")])
 
@@ -142,6 +140,7 @@ def apply_draft(scan: Scan, draft: Draft, report_progress: Callable[[int, int], 
     manifest = update.editor.manifest
     read = draft.read
     index = load_index(scan)
+    draft = _match_put_back_messages(index, draft)
     growth = _update_known_rows(update, index, draft)
     origins = draft.found["origin"]
     is_known = np.isin(origins, index.records["origin"])
@@ -169,6 +168,23 @@ def apply_draft(scan: Scan, draft: Draft, report_progress: Callable[[int, int], 
         ]
         scan.groups.filter(number__in=grown).update(found_ms=read.scanned_ms)
         scan.groups.filter(found_ms=None).update(found_ms=scan.previous_ms)
+
+
+def _match_put_back_messages(index: ScanIndex, draft: Draft) -> Draft:
+    """A job can put messages back while the read waits for the queue. The read then stores them a second time."""
+    records = index.records
+    found = draft.found.copy()
+    origins = found["origin"]
+    was_put_back = (records["job"] > 0) & (records["stored_ms"] <= draft.read.scanned_ms)
+    is_unmatched = index.remaining_mask & was_put_back & ~np.isin(records["origin"], origins)
+    if not is_unmatched.any():
+        return draft
+    matcher = DigestMatcher(index, is_unmatched)
+    is_known = np.isin(origins, records["origin"])
+    for place in np.flatnonzero(~is_known).tolist():
+        if (row := matcher.claim(bytes(found["digest"][place]))) is not None:
+            origins[place] = records["origin"][row]
+    return Draft(draft.read, found.tobytes())
 
 
 def _update_known_rows(update: Update, index: ScanIndex, draft: Draft) -> Counter[int]:

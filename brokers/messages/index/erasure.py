@@ -24,7 +24,7 @@ def erase_from_scans(broker_id: int, vhost: str, queue: str, digests: Collection
     """
     wanted = set(digests)
     scans = get_queue_scans(broker_id, vhost, queue)
-    for scan in scans if wanted else ():
+    for scan in scans:
         current = scans.filter(pk=scan.pk)
         if scan.is_peek and not _erase_peeked_messages(scan, wanted):
             discard_scans(current)
@@ -49,7 +49,9 @@ def _erase_peeked_messages(scan: Scan, digests: set[bytes]) -> bool:
         if reads.exists():
             return not is_erased.any()
         erase_unindexed_messages(scan, index)
-        erase_positions(map(to_position, index.records["origin"][is_erased].tolist()))
+        own = set(store.get_peeked_segments(scan.pk).values_list("pk", flat=True))
+        positions = map(to_position, index.records["origin"][is_erased].tolist())
+        erase_positions(position for position in positions if position[0] in own)
     except store.ScanUnavailableError, ArchiveUnreadableError:
         return False
     # A read that has started meanwhile may have lost its new messages, or may rely on the erased ones.

@@ -38,6 +38,8 @@ RECORD: Final = np.dtype(
 )
 # The time of a removal whose rows are no longer shown, and are dropped by the next update.
 FORGOTTEN_MS: Final = 1
+# The origin of an erased peeked message. After a restore, its segment's ID can belong to another segment.
+NO_ORIGIN: Final = -1
 _SLOTS: Final = 256
 
 

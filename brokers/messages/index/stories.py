@@ -22,6 +22,7 @@ from brokers.messages.index.records import Removal, RemovalKind, to_position, to
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.models import Reason, Scan, ScanKind
+from brokers.messages.store.safety_copies import get_safety_copies
 from brokers.messages.store.segments import get_queue_keys, get_segments
 
 # Stands in for the job of a removal that doesn't name one.
@@ -105,7 +106,7 @@ class Stories:
         segments = get_segments(Reason.UNDO, Reason.EDIT).filter(key__in=keys)
         self._segments = {row[0]: row[1:] for row in segments.values_list("pk", "key__reason", "expires_ms")}
         wanted = np.concatenate([one.index.records["content"][one.mask] for one in matches])
-        self._related = [_list_related_rows(one, wanted) for one in matches]
+        self._related = [self._list_related_rows(one, wanted) for one in matches]
         self._sources = np.repeat(np.arange(len(matches), dtype=np.uint8), list(map(len, self._related)))
         self._rows = np.concatenate(self._related)
         self._previous = np.full(len(self._rows), -1, np.int32)
@@ -135,6 +136,18 @@ class Stories:
         while self._previous[places[-1]] >= 0:
             places.append(self._previous[places[-1]])
         return list(map(self._get_step, reversed(places)))
+
+    def _list_related_rows(self, matches: Matches, wanted: NDArray[np.int64]) -> Rows:
+        records = matches.index.records
+        rows = _find_among(records["content"], wanted)
+        is_shown = matches.index.known_mask[rows]
+        if matches.scan.kind == ScanKind.COPIES:
+            # This scan waits while a job runs, so it can still list copies that were used.
+            broker_id, vhost, queue = matches.scan.place
+            safety_copies = get_safety_copies().filter(broker=broker_id, vhost=vhost, queue=queue)
+            stored = [*self._segments, *safety_copies.values_list("segment", flat=True).distinct()]
+            is_shown &= np.isin(to_segment_ids(records["origin"][rows]), stored)
+        return rows[is_shown]
 
     def _pair_with_copies(self, is_copy: Mask) -> Iterator[tuple[Rows, Rows]]:
         """Yield the stays that a job ended with its undo copies, then with its safety copies. There can be millions."""
@@ -308,11 +321,6 @@ def _build_removal(found: MessageJob | None, at_ms: int) -> Removal:
 
 def _identify_remover(removal: Removal) -> int:
     return removal.job_id or _NUMBERS_BY_KIND[removal.kind]
-
-
-def _list_related_rows(matches: Matches, wanted: NDArray[np.int64]) -> Rows:
-    rows = _find_among(matches.index.records["content"], wanted)
-    return rows[matches.index.known_mask[rows]]
 
 
 def _pair_keys(first: NDArray[np.int64], second: NDArray[np.int64]) -> tuple[Rows, Rows]:

@@ -24,6 +24,8 @@ from brokers.messages.models import Scan, ScanKind
 # The most that one step analyzes.
 STEP_MESSAGES: Final = 4000
 STEP_BYTES: Final = 16 << 20
+# Up to this many new messages of a peek get their text together with their groups.
+SMALL_READ: Final = 1000
 _REPLACED_COLUMNS: Final = ["position", "delivery_count", "added", "removal"]
 
 
@@ -64,8 +66,10 @@ class Update:
         # A group forgets the variants that only removed messages have.
         learn_variants(editor, set(np.unique(groups[is_remaining & ~was_remaining]).tolist()))
 
-    def add_messages(self, messages: Iterable[LoadedMessage], listener: ArrivalListener | None = None) -> bool:
-        """Add messages with their text. Return False if that stopped at a step's limit."""
+    def add_messages(
+        self, messages: Iterable[LoadedMessage], listener: ArrivalListener | None = None, *, with_text: bool = True
+    ) -> bool:
+        """Return False if that stopped at a step's limit."""
         batch: list[LoadedMessage] = []
         size = 0
         is_complete = True
@@ -75,7 +79,7 @@ class Update:
                 break
             batch.append(message)
             size += len(message.raw.properties) + len(message.raw.body)
-        self.add_all_messages(batch, listener)
+        self.add_all_messages(batch, listener, with_text=with_text)
         return is_complete
 
     def add_all_messages(

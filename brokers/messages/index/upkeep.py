@@ -143,6 +143,7 @@ def refresh_peek(scan: Scan) -> None:
             store.reload_scan(scan)
             with suppress(store.ScanUnavailableError):
                 if apply_actions(scan):
+                    request_update(Scan.objects.filter(pk=scan.pk, pending__gt=0))
                     return
     request_update(Scan.objects.filter(pk=scan.pk))
     store.reload_scan(scan)

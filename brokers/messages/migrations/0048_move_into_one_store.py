@@ -290,12 +290,14 @@ def write_blocks(tables, chunks, index, records):
             "removals": renumber(rows["removal"], [None, *index["removals"]])[1:],
         }
         counts = Counter(rows["group"][rows["removal"] == 0].tolist())
+        last_id = int(rows["origin"].max())
+        rows["origin"][rows["text"] == ERASED] = -1
         chunks.write("block", number, block | {"packed": rows.tobytes()})
         chunks.write("tally", number, {group: [count] for group, count in counts.items()})
         blocks.append(
             {
                 "version": "",
-                "last_id": int(rows["origin"].max()),
+                "last_id": last_id,
                 "number": number,
                 "segments": segments,
                 "group_numbers": np.unique(rows["group"]).tolist(),

@@ -30,6 +30,7 @@ from brokers.messages.models import (
     Place,
     Reason,
     Scan,
+    ScanKind,
 )
 from brokers.messages.store import segments
 from brokers.messages.store.contents import ERASED, erase_messages
@@ -179,6 +180,8 @@ class ArchiveMerge:
             # A restored index may know a kept message's ID as another message.
             kept = ArchivedMessage.objects.filter(pk__gte=self._kept[0] + offset)
             reset_archive_indexes(kept.values_list("broker_id", "vhost", "queue").distinct())
+        # These scans can refer to deleted segments, whose IDs are free again.
+        delete_scans(Scan.objects.filter(kind=ScanKind.COPIES))
         if not self._settings.is_undo_enabled:
             # Otherwise, a backup from before that choice would make Warren store message bodies again.
             update_settings(is_undo_enabled=False)

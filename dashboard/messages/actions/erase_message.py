@@ -10,6 +10,7 @@ from brokers.core.units.plurals import format_message_count
 from brokers.messages.index.store import retry_if_rescanned
 from brokers.messages.jobs.erase.message_copies import MessageCopies
 from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.store.undo_copies import list_jobs_with_unanswered_copies
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission
@@ -120,7 +121,9 @@ def _count_copies(copies: MessageCopies, archived: QuerySet[ArchivedMessage]) ->
     for place, queue, count in archived.values_list("place", "queue").annotate(Count("pk")).order_by("queue"):
         label = "Archived without proof of delivery" if place == Place.COPY else Place(place).label
         yield f"{label} from {queue} (last copy)", count
+    unanswered = list_jobs_with_unanswered_copies()
     for job, slots in sorted(copies.undo_copies.items(), key=lambda item: item[0].pk):
-        yield f"Kept to undo job {job.pk}", len(slots)
+        risk = " (may be the last copy, if its consumer couldn't retry)" if job.pk in unanswered else ""
+        yield f"Kept to undo job {job.pk}{risk}", len(slots)
     for job_id in copies.edits.values_list("job_id", flat=True):
         yield f"Edited message of job {job_id}", 1

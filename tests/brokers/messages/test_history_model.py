@@ -21,6 +21,7 @@ from brokers.jobs.models import Job
 from brokers.messages.identity import hash_message
 from brokers.messages.index import arrivals, draft
 from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.erase.job_copies import erase_copies
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.attachment import Attachment
@@ -214,6 +215,17 @@ class HistoryMachine(RuleBasedStateMachine):
             del before[name]
             assert self.in_archive() == before
             assert name.encode() not in read_all_tables()
+
+    @precondition(lambda _: get_ids_of_jobs_with_copies().exists())
+    @rule(choice=CHOICE)
+    def erase_job(self, choice):
+        ids = sorted({row["job_id"] for row in get_ids_of_jobs_with_copies()})
+        job = Job.objects.get(pk=ids[choice % len(ids)])
+        names = count_names(message.body for _, message in iter_undo_copies(job.pk))
+        erase_copies(job)
+        tables = read_all_tables()
+        for name in names.keys() - self.doubled - {TWIN}:
+            assert name.encode() not in tables
 
     def run(self, spec, accident, attachment=None):
         job = self.finish(start_replay(self.row, spec, "ada", attachment=attachment), accident)

@@ -297,7 +297,7 @@ def test_removing_a_broker_counts_and_deletes_every_kind(shop) -> None:
     assert preview_removal(get_command_line_actor(), shop).known_message_count == 3
     remove_broker(get_command_line_actor(), shop, Consent(expected_messages=3))
     assert read_stored() == others
-    assert ArchiveKey.objects.count() == 1
+    assert set(ArchiveKey.objects.values_list("broker__name", flat=True)) == {"other"}
 
 
 @on_both_engines
@@ -328,7 +328,8 @@ def test_a_restore_does_not_bring_back_an_erased_message(shop, backup) -> None:
     job = store_undo(shop, "replay", "secret", "other")
     ledger.log_message_batch(job.pk, 0, [ledger.Entry(digest, b"", b"", 6, False, None)], b"\1")
     run("backup", backup)
-    MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex()).run(Consent(expected_messages=2))
+    waiting = [ArchivedMessage.objects.earliest("pk").pk]
+    MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex(), waiting).run(Consent(expected_messages=2))
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "here", "other"), ("shop", "replay", "other")]
 
@@ -340,7 +341,8 @@ def test_a_restore_does_not_bring_back_an_erased_edit(shop, backup) -> None:
     save_attachment(job, Attachment(edit=Edit(b"\0\0", b"edited secret")))
     ledger.log_message_batch(job.pk, 0, [ledger.Entry(digest, b"", b"", 6, False, None)], b"\1")
     run("backup", backup)
-    MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex()).run(Consent(expected_messages=2))
+    waiting = [ArchivedMessage.objects.earliest("pk").pk]
+    MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex(), waiting).run(Consent(expected_messages=2))
     run("restore", backup, "--replace")
     assert not get_segments(Reason.EDIT).exists()
 

@@ -5,11 +5,13 @@ import pytest
 from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.index import draft, index, upkeep
+from brokers.messages.index import actions, draft, index, update, upkeep
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.jobs.archive import archiving
+from brokers.messages.jobs.erase.job_copies import erase_copies
 from brokers.messages.jobs.peek import job as peek_job
+from brokers.messages.jobs.peek import sources
 from brokers.messages.ledger.spec import DeleteSpec, PutBackInArchiveSpec, PutBackSpec
 from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.store.space import measure_archive_space
@@ -66,6 +68,60 @@ def test_put_back_shows_without_a_peek(here, vhost, admin):
     assert tell_story(admin, "planted1") == ("put_back", story)
     scan_queue(here, vhost)
     assert tell_story(admin, "planted1") == ("queued", story)
+
+
+def test_message_can_leave_its_queue_twice(here, vhost, admin):
+    scan_queue(here, vhost)
+    archiving.archive_messages(here, vhost, "dead", 3, "sam")
+    update_indexes()
+    deletion = replay(here, vhost, kind=DeleteSpec, from_archive=True, keeps_undo=True)
+    replay(here, vhost, kind=PutBackSpec, undo_of=deletion.pk)
+    replay(here, vhost, kind=DeleteSpec)
+    assert tell_story(admin, "planted1") == ("deleted", ["failed", "archived sam", "deleted", "put_back", "deleted"])
+
+
+def test_put_back_while_a_peek_waits_gives_one_result(here, vhost, admin, monkeypatch):
+    scan_queue(here, vhost)
+    deletion = replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    peek_queue = sources.peek_queue
+
+    def put_back_and_peek(*arguments, **options):
+        replay(here, vhost, kind=PutBackSpec, undo_of=deletion.pk)
+        return peek_queue(*arguments, **options)
+
+    monkeypatch.setattr(sources, "peek_queue", put_back_and_peek)
+    scan_queue(here, vhost)
+    assert tell_story(admin, "planted1") == ("queued", ["failed", "deleted", "put_back"])
+
+
+def test_large_put_back_is_indexed_in_steps(here, vhost, admin, monkeypatch):
+    scan_queue(here, vhost)
+    deletion = replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    for module in (actions, update):
+        monkeypatch.setattr(module, "STEP_MESSAGES", 1)
+    monkeypatch.setattr(actions, "SMALL_READ", 0)
+    replay(here, vhost, kind=PutBackSpec, undo_of=deletion.pk)
+    assert ("indexing", 3) in list_gaps(admin)
+    update_indexes()
+    assert [one["state"] for one in search(admin, "planted")["items"]] == ["queued"] * 3
+
+
+def test_used_undo_copy_is_not_listed_while_the_index_is_behind(here, vhost, shop, admin, monkeypatch):
+    deletion = replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    update_indexes()
+    replay(here, vhost, kind=PutBackInArchiveSpec, undo_of=deletion.pk)
+    publish_failures(shop, [("Timeout", number) for number in range(9)])
+    shop.wait("dead", 9)
+    replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    monkeypatch.setattr(upkeep, "_SMALL", 4)
+    assert tell_story(admin, "planted1") == ("archived", ["failed", "put_back"])
+
+
+def test_erasing_a_jobs_copies_erases_their_index(here, vhost):
+    deletion = replay(here, vhost, kind=DeleteSpec, keeps_undo=True)
+    update_indexes()
+    erase_copies(deletion)
+    assert b"planted" not in read_all_tables()
 
 
 def test_erasing_names_the_last_copy_of_a_waiting_message(here, vhost, admin):

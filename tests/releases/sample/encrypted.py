@@ -12,13 +12,11 @@ from brokers.alerts.models import Channel
 from brokers.core import clock
 from brokers.jobs import uploads
 from brokers.jobs.models import Job, JobState
-from brokers.messages.identity import hash_message
 from brokers.messages.index import store
-from brokers.messages.index.draft import Draft, DraftBuilder, Read, apply_draft
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.ledger.attachment import Attachment, save_attachment
 from brokers.messages.ledger.spec import Edit, ReplaySpec, serialize_replay_spec
-from brokers.messages.models import Reason, Scan, ScanChunk
+from brokers.messages.models import Reason, Scan
 from brokers.messages.store.segments import get_segments, read_segment, write_segments
 from brokers.messages.store.storage import insert_messages
 from brokers.notifications.channels.services import create_channel, decrypt_settings
@@ -34,6 +32,7 @@ from dashboard.accounts.models import AuditEntry, AuditStep, User
 from dashboard.accounts.sso.identities import encrypt_refresh_token
 from dashboard.accounts.sso.models import Identity
 from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_undo_steps
+from tests.support.messages.scans import store_peek
 
 _DEFINITIONS = {"queues": [{"vhost": "/", "name": "orders", "durable": True, "auto_delete": False, "arguments": {}}]}
 
@@ -57,11 +56,7 @@ def write_encrypted_values(broker: Broker, user: User, entry: AuditEntry) -> Non
         checked_at=clock.now(),
     )
     scan = store.create_scan(broker, "/", "orders.dlq", user.username)
-    message = RawMessage(b"shop", b"orders", body=b"\x00\xffbody")
-    builder = DraftBuilder(scan)
-    builder.add(message, hash_message(message), None)
-    builder.save(Read(clock.now_ms(), user.username, 1, 1))
-    apply_draft(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), lambda *_: None)
+    store_peek(scan, RawMessage(b"shop", b"orders", body=b"\x00\xffbody"))
 
 
 def write_stored_messages(broker: Broker) -> None:

@@ -6,15 +6,19 @@ from collections.abc import Container, Iterable, Iterator
 
 import pika
 
+from brokers.core import clock
 from brokers.core.due_queries import has_rows
 from brokers.jobs.models import LIVE, Job
+from brokers.messages.identity import hash_message
 from brokers.messages.index import store
+from brokers.messages.index.draft import Draft, DraftBuilder, Read, apply_draft
 from brokers.messages.index.due_check import CHANGED_SCANS
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.store import SCAN
 from brokers.messages.index.upkeep import index_changed_scans
 from brokers.messages.jobs.peek.job import start_scan
-from brokers.messages.models import Scan
+from brokers.messages.models import Scan, ScanChunk
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from tests.support.messages.dead_letters import Shop, run_job_inline
 
@@ -71,6 +75,15 @@ def scan_queue(broker: Broker, vhost: str, queue: str = "dead", limit: int = sto
     assert job.state == "done", job.detail
     assert scan is not None
     return scan
+
+
+def store_peek(scan: Scan, *messages: RawMessage) -> None:
+    """Update a scan as if a peek had read these messages."""
+    builder = DraftBuilder(scan)
+    for message in messages:
+        builder.add(message, hash_message(message), None)
+    builder.save(Read(clock.now_ms(), scan.by_whom, builder.count, builder.count))
+    apply_draft(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), lambda *_: None)
 
 
 def read_messages(scan: Scan, positions: Container[int]) -> list[store.StoredMessage]:

@@ -7,7 +7,7 @@ from brokers.messages.errors import ArchiveFullError
 from brokers.messages.follow.safety import Obstacle, ReasonCode, find_obstacle_in_policy_copy
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
-from brokers.messages.models import ArchiveKey
+from brokers.messages.models import ArchiveKey, Reason
 from brokers.messages.reading.delivery_limit.permanent_policy import plan_limit_policy
 from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
 from brokers.messages.reading.queues.facts import QueueInfo
@@ -88,7 +88,9 @@ def find_obstacle_in_archive(broker: Broker, vhost: str | None = None) -> Obstac
 
 def find_obstacle_in_records(broker: Broker, vhost: str, queue: str) -> Obstacle | None:
     """Return why a queue must wait, according to Warren's own database."""
-    if not all(map(segments.can_decrypt, ArchiveKey.objects.filter(broker=broker, vhost=vhost, queue=queue))):
+    if not all(
+        map(segments.can_decrypt, segments.get_queue_keys(broker.pk, vhost, queue).exclude(reason=Reason.PEEKED))
+    ):
         return UNREADABLE_KEY
     jobs = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state__in=LIVE)
     if any(job.kind != REPLAY or parse_replay_spec(job.params).uses_queue for job in jobs):

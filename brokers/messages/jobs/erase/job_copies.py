@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from brokers.jobs.models import Job, JobAttachment
 from brokers.messages.errors import ReplayError
@@ -63,10 +64,13 @@ def erase_copies(job: Job) -> None:
     safety_copies = get_safety_copies().filter(job__in=job_ids)
     digests = {line.entry.digest for pk in job_ids for line in ledger.iter_logged_messages(pk, ledger.LEFT)}
     digests.update(map(bytes, safety_copies.values_list("digest", flat=True)))
-    if job.broker_id is not None:
-        erase_from_scans(job.broker_id, spec.vhost, spec.queue, digests)
+    erase_text = partial(erase_from_scans, job.broker_id or 0, spec.vhost, spec.queue, digests)
+    # After an interruption, the safety copies' digests would be unknown.
+    erase_text()
     delete_safety_copies(safety_copies)
     delete_attachments(job_ids)
     delete_segments(get_undo_segments(*job_ids))
+    # The scan of the copies keeps their text for as long as they exist.
+    erase_text()
     if list_jobs_to_erase(job) != job_ids:
         raise ReplayError("Another job took some of the copies in the meantime. Erase them again.")
