@@ -1,6 +1,7 @@
 """A message has one search result, which follows Warren's own actions at once."""
 
 import pytest
+from django.urls import reverse
 
 from brokers.core import clock
 from brokers.jobs.models import Job
@@ -218,7 +219,12 @@ def test_groups_come_before_the_text(here, vhost, admin, monkeypatch):
     seen = []
 
     def check_and_index(scan, running):
+        running.save_progress(counts={"indexed": 0, "total": 3})
+        Job.objects.update(counts=running.counts)
         seen.append(Page.open(admin, build_queue_url(here, vhost)).links)
+        progress = reverse("pages:scan_progress", args=[here.pk], query={"vhost": vhost, "name": "dead"})
+        assert "Indexing for search: 0 of 3" in admin.get(progress).text
+        assert admin.get(f"{progress}&grouping")["HX-Refresh"] == "true"
         assert ("indexing", 3) in list_gaps(admin)
         with pytest.raises(ScanUnavailableError, match="still indexing 3 messages"):
             select_messages(scan, Selection(query="timeout"))
