@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from django.db import DEFAULT_DB_ALIAS, transaction
 
+from brokers.messages.index.store import can_decrypt, delete_scans
 from brokers.messages.models import ArchivedMessage, ArchiveKey, Scan, ScanKind
 from brokers.messages.store.contents import erase_messages
 from brokers.messages.store.segments import delete_segments
@@ -75,6 +76,9 @@ def discard_unreadable_values(expected_messages: int, other_losses: Sequence[Mes
     unreadable = find_unreadable_segments(DEFAULT_DB_ALIAS)
     # No row stays, or a restore would take these messages for handled, even if the key turned up.
     erase_messages(ArchivedMessage.objects.filter(segment__in=unreadable), None)
+    # A peek with a readable index would still list its discarded messages.
+    readable = [scan.pk for scan in Scan.objects.filter(pk__in=unreadable.values("key__scan_id")) if can_decrypt(scan)]
+    delete_scans(Scan.objects.filter(pk__in=readable))
     delete_segments(unreadable)
     _reset_indexes_with_other_keys(list_own_fingerprints())
     for field in ENCRYPTED_FIELDS:

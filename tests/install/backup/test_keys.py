@@ -140,9 +140,9 @@ def test_lost_key_is_discarded_only_on_request(start: Any) -> None:
     with pytest.raises(CommandError, match="--discard-unreadable"):
         run("rotate_keys")
     assert dump_database() == before
-    output = run("rotate_keys", "--discard-unreadable", "--expected-messages", 2)
-    # The archive has one line for its message and one for its undo copy.
-    assert output.count("Discarded") == len(ENCRYPTED_FIELDS) + 1
+    output = run("rotate_keys", "--discard-unreadable", "--expected-messages", 3)
+    # The store has one line each for its archived message, its undo copy and its edit.
+    assert output.count("Discarded") == len(ENCRYPTED_FIELDS) + 2
     assert not start(NEW)
     assert f"Discarded the credentials of {user.username}" in AuditEntry.objects.latest("id").detail
     assert Authenticator.objects.filter(user=user, type="totp").exists(), "the password alone must not sign in"

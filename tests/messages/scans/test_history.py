@@ -224,7 +224,7 @@ def test_groups_come_before_the_text(here, vhost, admin, monkeypatch):
         seen.append(Page.open(admin, build_queue_url(here, vhost)).links)
         progress = reverse("pages:scan_progress", args=[here.pk], query={"vhost": vhost, "name": "dead"})
         assert "Indexing for search: 0 of 3" in admin.get(progress).text
-        assert admin.get(f"{progress}&grouping")["HX-Refresh"] == "true"
+        assert admin.get(f"{progress}&grouping")["HX-Trigger"] == "warren:refresh"
         assert ("indexing", 3) in list_gaps(admin)
         with pytest.raises(ScanUnavailableError, match="still indexing 3 messages"):
             select_messages(scan, Selection(query="timeout"))
