@@ -106,7 +106,9 @@ def store_messages(create, models, broker) -> None:
     rows = models["ArchivedMessage"].objects.filter(broker=broker).order_by("pk")
     rows.filter(pk__gte=rows[len(BODIES)].pk).update(place="replayed", plain_body=b"")
 
-    job = create("Job", kind="replay", title="old", params={"is_edited": True}, state="done", created_ms=0)
+    job = create(
+        "Job", kind="replay", title="old", broker=broker, params={"is_edited": True}, state="done", created_ms=0
+    )
     rows.filter(pk=rows[2].pk).update(place="leaving", job=job)
     create("JobAttachment", job=job, data=msgspec.msgpack.encode(EDIT))
     create("Job", kind="replay", title="paused", params={}, state="paused", created_ms=0)
