@@ -45,7 +45,15 @@ class RefusedError(Exception):
 class Warren:
     """One installation with one broker. WARREN_TEST_CHECKOUT selects another checkout to run."""
 
-    def __init__(self, folder: Path, broker: TestBroker, *, database_url: str = "", **broker_fields: Any) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        broker: TestBroker,
+        *,
+        database_url: str = "",
+        tag: str = "policymaker",
+        **broker_fields: Any,
+    ) -> None:
         self._folder = folder
         self.secret_key = Fernet.generate_key().decode()
         self._environment = {"WARREN_PORT": str(free_port()), "WARREN_SECRET_KEYS": self.secret_key}
@@ -69,9 +77,9 @@ class Warren:
             )
         self._database_lock = threading.Lock()
         self.log = ""
-        # The user that docs/guides/start/brokers.md recommends.
+        # By default, the user that docs/guides/start/brokers.md recommends.
         password = "kills-acting"
-        broker.api("PUT", f"users/{_ACTING}", {"password": password, "tags": "policymaker"})
+        broker.api("PUT", f"users/{_ACTING}", {"password": password, "tags": tag})
         fields = {
             "name": f"kills-{broker.version}",
             "management_url": broker.management,

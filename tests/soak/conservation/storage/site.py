@@ -51,7 +51,8 @@ def start_site(folder: Path, version: str, kind: str) -> Iterator[Site]:
             stack.callback(postgres.remove)
             url = postgres.create_database()
             data_dir = folder / "warren"
-        warren = Warren(data_dir, broker, database_url=url, amqp_urls=[network.url], cadence_s=5)
+        # Following a quorum queue sets an operator policy.
+        warren = Warren(data_dir, broker, database_url=url, tag="administrator", amqp_urls=[network.url], cadence_s=5)
         stack.callback(lambda: (folder / "warren.log").write_text(warren.log))
         stack.callback(warren.stop)
         if url:
