@@ -200,5 +200,6 @@ BREAKS: tuple[Break, ...] = (
         results=(Result("webhooks/channel/body/fallback", True),),
     ),
     Break("Erasing an archived message needs `last_copies`", unrecorded="No scenario erases a search result."),
+    Break("`--expected-messages` also counts edited messages", unrecorded="No scenario discards an edit."),
     Break("Old page URLs no longer redirect", unrecorded="Page URLs aren't recorded."),
 )

@@ -21,6 +21,7 @@ from tests.releases.source import extract_source
 from tests.support.installs.downloads import UnavailableError, skip_unavailable
 from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import start_dashboard
+from tests.support.warren.processes import list_process_tree
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
@@ -119,6 +120,31 @@ def test_peek_archive_and_undo_copies_stay_searchable_after_a_killed_conversion(
         today.require("POST", f"{queue}/scan", {})
         today.poll(f"{queue}/scan", lambda body: body["state"] == "ready")
         assert today.require("GET", "/messages/search?q=order")["body"]["total"] == 600
+
+
+@pytest.mark.parametrize("release", [BASELINE])
+def test_peek_that_was_killed_while_grouping_continues(old: Program) -> None:
+    today = replace(old, server=replace(old.server, root=ROOT))
+    path = f"/brokers/1/queues/{old.vhost}/orders.dlq/scan"
+    old.dead_letter(300)
+    old.require("POST", path, {})
+    old.poll(path, lambda body: body["state"] == "ready")
+    with old.broker.connect(old.vhost) as connection:
+        channel = connection.channel()
+        for number in range(300, 30_000):
+            channel.basic_publish("", "orders.dlq", json.dumps({"order": number}).encode())
+    old.wait_for_backlog("orders.dlq", 30_000)
+    old.require("POST", path, {})
+    old.poll(path, lambda body: body["detail"].startswith("Grouping"))
+    for process in list_process_tree(old.server.process.pid):
+        process.kill()
+    old.server.stop()
+
+    with start(today):
+        scan = today.poll(path, lambda body: body["state"] != "running")["body"]
+        assert (scan["state"], scan["scan"]["messages"]) == ("ready", 30_000)
+        for query, total in {"order": 30_000, "order:299": 1, "order:29999": 1}.items():
+            today.poll(f"/messages/search?q={query}", lambda body, total=total: body["total"] == total)
 
 
 def omit_group_keys(messages: list[dict[str, Any]]) -> list[dict[str, Any]]:

@@ -9,7 +9,7 @@ from django.db.models import Max, QuerySet, Sum
 from brokers.core import clock
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.messages.ledger.replay_job import build_queue_lock_key
-from brokers.messages.ledger.spec import REPLAY
+from brokers.messages.ledger.spec import REPLAY, DeleteSpec, serialize_replay_spec
 from brokers.messages.models import ArchiveSegment, DroppedCopies, LedgerBatch, Reason
 from brokers.messages.store.damage import find_damage, repair_segments
 from brokers.messages.store.segments import get_segments
@@ -155,13 +155,12 @@ def _load_job(pk: int | None, broker_id: int, vhost: str, queue: str) -> Job:
         pk=pk,
         kind=REPLAY,
         title=f"Recovered undo copies from {queue}",
-        params={"target": {"kind": "nowhere"}, "keeps_undo": True},
+        params=serialize_replay_spec(DeleteSpec(vhost, queue, keeps_undo=True)),
         state=JobState.DONE,
         created_ms=clock.now_ms(),
         ended_ms=clock.now_ms(),
     )
     job.broker_id = broker_id
-    job.params |= {"vhost": vhost, "queue": queue}
     return job
 
 

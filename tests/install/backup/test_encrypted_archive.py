@@ -12,7 +12,7 @@ from brokers.messages.follow.collecting.schedule import list_available_queues
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.attachment import Attachment, save_attachment
-from brokers.messages.ledger.spec import Edit
+from brokers.messages.ledger.spec import DeleteSpec, Edit, parse_replay_spec
 from brokers.messages.ledger.watch_state import Watch, serialize_watch
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place, Reason
 from brokers.messages.sending.undo.eviction import UndoSpace
@@ -252,6 +252,7 @@ def test_undo_copies_outlive_a_damaged_job_table(shop, backup) -> None:
     overwrite_table("jobs_job")
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "Recovered undo copies from dead", "kept")]
+    assert parse_replay_spec(Job.objects.get().params) == DeleteSpec("/", "dead", keeps_undo=True)
 
 
 def test_damaged_database_with_an_older_schema_keeps_its_messages(shop, backup) -> None:
