@@ -2,18 +2,21 @@
 
 from typing import Any
 
+from django.db.models.signals import post_save
+
 from brokers.jobs import kinds
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
 from brokers.messages.content.models import JobGrouping
 from brokers.messages.follow.collecting import COLLECT
-from brokers.messages.index.changes import mark_changed, on_store_changed, request_update
+from brokers.messages.index.changes import mark_changed, on_store_changed, on_topology_saved, request_update
 from brokers.messages.index.store import SCAN
 from brokers.messages.ledger.spec import REPLAY, ArchiveSpec, parse_replay_spec
 from brokers.messages.models import Scan, ScanKind
 from brokers.messages.store.signals import messages_stored, store_changed
 from brokers.messages.store.undo_copies import get_undo_segments
+from brokers.topology.models import StoredTopology
 
 
 def register_jobs() -> None:
@@ -23,6 +26,7 @@ def register_jobs() -> None:
     kinds.register_job_kind(COLLECT, _run_collecting)
     job_ended.connect(_delete_job_grouping, dispatch_uid="deleting saved groupings")
     store_changed.connect(on_store_changed, dispatch_uid="indexing")
+    post_save.connect(on_topology_saved, StoredTopology, dispatch_uid="regrouping")
     job_ended.connect(_clean_up_peek, dispatch_uid="expiring unfinished scans")
     job_ended.connect(_clean_up_replay, dispatch_uid="resolving messages in doubt")
     messages_stored.connect(_record_archived_failures, dispatch_uid="counting repeat failures")

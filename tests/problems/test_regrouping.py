@@ -14,13 +14,14 @@ from brokers.messages.content.models import FailureMapping, JobGrouping
 from brokers.messages.index import group_rows
 from brokers.messages.index.index import load_summary
 from brokers.messages.index.selection import Selection, select_messages
-from brokers.messages.index.upkeep import ScanOutdatedError, discard_scans, refresh_scan
-from brokers.messages.jobs.archive.archiving import archive_messages
+from brokers.messages.index.upkeep import ScanOutdatedError, discard_scans, refresh_scan, verify_scans
+from brokers.messages.jobs.archive.archiving import archive_messages, search_archive
 from brokers.messages.ledger.replay_job import start_replay
 from brokers.messages.ledger.spec import MessageSelection, ReplaySpec, Target
-from brokers.messages.models import FailureGroup, GroupState, Scan
+from brokers.messages.models import ArchivedMessage, FailureGroup, GroupState, Scan
 from brokers.topology.reading import invalidate_topologies
 from brokers.topology.stored import refresh_stored_topology
+from dashboard.messages.queries.group_titles import find_group_title
 from tests.brokers.messages.test_libraries import envelope
 from tests.problems.test_failure_groups import scene
 from tests.support.messages.dead_letters import run_job_inline
@@ -216,3 +217,95 @@ def test_job_from_before_the_upgrade_keeps_its_selection(scene, monkeypatch):
     JobGrouping.objects.update(version=5, topology=b"", mapping=None)
     assert run_job_inline(job).counts["sent"] == 3
     assert scene.shop.bodies("dead") == [b"3"]
+
+
+def test_job_from_before_the_upgrade_keeps_its_source_queue_filter(scene):
+    death = {"queue": "bill", "reason": "rejected", "count": 1, "exchange": "", "routing-keys": ["bill"]}
+    scene.shop.channel.basic_publish("", "dead", b"x", pika.BasicProperties(headers={"x-warren-deaths": [death]}))
+    scene.shop.wait("dead", 1)
+    job = start_job(scene, MessageSelection(source_queue="bill"))
+    JobGrouping.objects.update(version=5, topology=b"", mapping=None)
+    assert run_job_inline(job).counts["sent"] == 1
+
+
+def load_archived_groups(scene):
+    """Return the keys by source queue and message type."""
+    verify_scans()
+    update_indexes()
+    scan = Scan.objects.get(kind="archive")
+    summaries = {row.group.key: load_summary(scan, row) for row in scan.groups.filter(count__gt=0)}
+    return {(summary.source_queue, summary.message_type): key for key, summary in summaries.items()}
+
+
+def test_key_of_a_split_group_selects_only_its_remaining_part(scene, monkeypatch):
+    refresh_stored_topology(scene.broker, scene.vhost)
+    with group_as_version_5(monkeypatch):
+        fail_jobs(scene, "", "shop:sync", "shop:mail")
+        archive_messages(scene.broker, scene.vhost, "dead", 10, "maya")
+        update_indexes()
+    keys = load_archived_groups(scene)
+    rows = ArchivedMessage.objects.all()
+    assert [search_archive(rows, group=key).count() for key in keys.values()] == [1, 1, 1]
+    assert set(rows.values_list("group_key", flat=True)) == set(keys.values())
+    assert scene.replay(from_archive=True, select=MessageSelection(groups=(keys["work", ""],))).counts["sent"] == 1
+
+
+def test_archived_group_names_the_queue_that_its_replay_reaches(scene):
+    channel = scene.shop.channel
+    channel.queue_delete("work")
+    fail_in_spring(scene)
+    archive_messages(scene.broker, scene.vhost, "dead", 10, "maya")
+    for source in ("ship", "bill"):
+        channel.queue_delete("ship")
+        channel.queue_declare(source)
+        channel.queue_bind(source, "amq.topic", "paid")
+        invalidate_topologies(scene.broker)
+        refresh_stored_topology(scene.broker, scene.vhost)
+        update_indexes()
+        scan = Scan.objects.get(kind="archive")
+        row = scan.groups.get(count=1)
+        assert load_summary(scan, row).source_queue == source
+        assert find_group_title(scene.broker.pk, scene.vhost, "dead", row.group.key) == f"Timeout · Failed in {source}"
+    scene.replay(from_archive=True, select=MessageSelection(groups=(row.group.key,)))
+    assert scene.shop.count("bill") == 1
+
+
+def test_replay_takes_no_other_queue_for_a_deleted_source(scene):
+    scene.shop.channel.queue_declare("messages")
+    fail_in_symfony(scene, "messages")
+    peek(scene)
+    scene.shop.channel.queue_delete("messages")
+    assert [source for source, _ in peek(scene)] == ["messages"]
+    assert scene.replay().counts["sent"] == 0
+    assert (scene.shop.count("dead"), scene.shop.count("work")) == (1, 0)
+
+
+def fail_without_time(scene, *names):
+    before = scene.shop.count("dead")
+    properties = pika.BasicProperties(headers={"x-exception-message": "Timeout"})
+    for name in names:
+        body = json.dumps({"id": next(scene.numbers), "task_name": name})
+        scene.shop.channel.basic_publish("", "dead", body, properties)
+    scene.shop.wait("dead", before + len(names))
+
+
+def test_new_job_name_inherits_no_silence(scene):
+    fail_without_time(scene, "")
+    peek(scene)
+    FailureGroup.objects.update(silenced=True)
+    fail_without_time(scene, "shop:refund")
+    assert not peek(scene)["work", "shop:refund"].silenced
+    assert len(scene.notify()) == 1
+
+
+def test_problem_of_failures_without_a_time_continues_after_the_upgrade(scene, monkeypatch):
+    with group_as_version_5(monkeypatch):
+        peek(scene)
+        fail_without_time(scene, "shop:sync", "shop:mail", "shop:mail")
+        [before] = peek(scene).values()
+        assert len(scene.notify()) == 1
+    discard_scans(Scan.objects.all())
+    assert peek(scene)["work", "shop:mail"].pk == before.pk
+    # Only the source queue's owner is new to the problem.
+    assert [sent["team"] for sent in scene.notify()] == ["Pay"]
+    assert [code for _, code in list_open_problems()] == [f"failure.{before.pk}"]

@@ -231,6 +231,13 @@ class Content:
         return self._unmasked_group.source_queue
 
     @property
+    def selectable_source_queue(self) -> str:
+        """What a job's `source_queue` filter compares."""
+        if self._reader.grouping_version <= _LAST_HEADER_VERSION:
+            return self.origin.queue if self.origin else ""
+        return self.failure_group.source_queue
+
+    @property
     def failure_details(self) -> FailureDetails:
         """The exception and stack trace that the message records, with personal data masked."""
         body = self.body

@@ -1,7 +1,7 @@
 """Analyzes stored messages: new ones, and those that have no text yet or were analyzed with other settings."""
 
 from bisect import bisect_left
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from typing import Final
@@ -65,6 +65,8 @@ class Analyzer:
         # The number of new messages by group number, and the tokens of the replays that had sent them.
         self.added: Counter[int] = Counter()
         self.tokens: set[str] = set()
+        # The origins of all analyzed messages, by group key.
+        self.origins: defaultdict[str, list[int]] = defaultdict(list)
         self.extended_blocks: set[Block] = set()
         self.regrouping = Regrouping(editor.scan, reader)
         self._editor = editor
@@ -174,6 +176,7 @@ class Analyzer:
             group = self._find_group(message.raw, entry)
             if listener:
                 listener(message, entry, group)
+            self.origins[entry.group_key].append(message.origin)
             self.tokens.add(entry.replay_token)
             values.append((*numbering.build_columns(group, entry), *_build_stay_columns(message)))
             text.add(entry.search_text, entry.fields)
@@ -200,6 +203,7 @@ class Analyzer:
         former = int(record["group"])
         if record["removal"]:
             return self._numbers.get(entry.group_key, former)
+        self.origins[entry.group_key].append(int(record["origin"]))
         self.regrouping.add_message(raw, entry.group_key, entry.failed_s, self._groups[former].key)
         number = self._find_group(raw, entry)
         if number != former:

@@ -4,6 +4,7 @@ from django.db.models import F, QuerySet
 
 from brokers.messages.cipher import create_sealed_key
 from brokers.messages.models import NEVER_MS, Reason, Scan, ScanKind
+from brokers.topology.models import StoredTopology
 
 
 def get_queue_scans(broker_id: int, vhost: str, queue: str) -> QuerySet[Scan]:
@@ -34,3 +35,8 @@ def on_store_changed(
     # Safety copies are in the archive's segments.
     elif reason == Reason.ARCHIVED and (is_append or not request_update(scans.exclude(kind=ScanKind.PEEK))):
         mark_changed(broker_id, vhost, queue, ScanKind.ARCHIVE, is_append=is_append)
+
+
+def on_topology_saved(instance: StoredTopology, **_: object) -> None:
+    """Archived messages may now have another source queue."""
+    request_update(Scan.objects.filter(broker=instance.broker_id, vhost=instance.vhost, kind=ScanKind.ARCHIVE))

@@ -14,11 +14,12 @@ from brokers.messages.index.copies import Copies
 from brokers.messages.index.extract import IndexEntry
 from brokers.messages.index.group_totals import GROWTH_MS, update_growth
 from brokers.messages.index.records import LoadedMessage
+from brokers.messages.index.regrouping import has_outdated_sources
 from brokers.messages.index.signals import Arrival, failures_collected
 from brokers.messages.index.update import STEP_MESSAGES, Update
 from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.models import FailureGroup, Scan
-from brokers.messages.store.group_keys import save_missing_group_keys
+from brokers.messages.store.group_keys import save_group_keys
 
 
 class MirrorSource(Protocol):
@@ -42,6 +43,8 @@ def run_mirror_step(scan: Scan, erased: Collection[bytes] = ()) -> bool:
 
     Removed messages with a digest in `erased` lose their text. Raises ScanUnavailableError.
     """
+    if scan.is_archive and scan.version and scan.unverified_change and has_outdated_sources(scan):
+        Update(scan).mark_outdated()
     update = Update(scan)
     source: MirrorSource = ArchivedMessages(scan) if scan.is_archive else Copies(scan)
     arrivals = _Arrivals(update)
@@ -74,17 +77,16 @@ class _Arrivals:
         self._update = update
         self._place = {"broker_id": update.scan.broker_id, "vhost": update.scan.vhost, "queue": update.scan.queue}
         self._by_group: defaultdict[int, list[Arrival]] = defaultdict(list)
-        self._ids_by_key: defaultdict[str, list[int]] = defaultdict(list)
 
     def add(self, message: LoadedMessage, entry: IndexEntry, group: int) -> None:
-        self._ids_by_key[entry.group_key].append(message.origin)
         self._by_group[group].append(Arrival(message.stored_ms, entry.failed_s, entry.replay_token, message.job_id))
 
     def commit(self, limit_reason: str) -> None:
         update = self._update
         scan = update.scan
         editor = update.editor
-        save_missing_group_keys(*scan.place, self._ids_by_key)
+        if update.has_changes:
+            save_group_keys(*scan.place, update.analyzer.origins)
         if not scan.revision:
             groups = FailureGroup.objects.filter(**self._place)
             editor.manifest.known_until_ms = groups.aggregate(last=Max("read_ms", default=0))["last"]

@@ -10,6 +10,7 @@ from typing import Final
 import numpy as np
 from django.db.models import Case, Value, When
 
+from brokers.messages.content.grouping import VERSION
 from brokers.messages.content.reading import ContentReader, load_queue_reader
 from brokers.messages.index.group_rows import OTHER
 from brokers.messages.index.index import load_index
@@ -59,17 +60,18 @@ class Regrouping:
     def carry_over(self, rows: Sequence[ScanGroup]) -> None:
         """Call this with a scan's changed groups, in the transaction that has saved them."""
         successors = [row for row in rows if row.group.key in self._former_keys]
-        # A problem continues in the largest successor.
+        for row in successors:
+            if former := self._lock_former_groups(row):
+                if row.group.key not in self._in_use:
+                    self._copy_settings(row.group, former)
+                _copy_history(row.group, former)
+        # A problem continues in the largest successor. That changes the former group's state, so it comes last.
         for row in sorted(successors, key=lambda row: -row.count):
-            group = row.group
-            former = list(self._groups.select_for_update().filter(key__in=self._former_keys[group.key]).order_by("pk"))
-            if not former:
-                continue
-            if group.key not in self._in_use:
-                self._copy_settings(group, former)
-            _copy_history(group, former)
-            if group.key in self._continued:
-                self._hand_over_problem(rows, row, former)
+            if row.group.key in self._continued:
+                self._hand_over_problem(rows, row, self._lock_former_groups(row))
+
+    def _lock_former_groups(self, row: ScanGroup) -> list[FailureGroup]:
+        return list(self._groups.select_for_update().filter(key__in=self._former_keys[row.group.key]).order_by("pk"))
 
     def _load_past_groups(self) -> None:
         self._known = {group.key: group for group in self._groups}
@@ -80,15 +82,20 @@ class Regrouping:
         candidates = []
         for former_key, is_same_cause in self._reader.read(message).list_former_group_keys().items():
             group = self._known.get(former_key)
-            # A later failure was never in a broader group, and may be a new problem that must not start out silenced.
-            if group is not None and (is_same_cause or (failed_s or 0) * 1000 <= group.read_ms):
+            if group is not None and (is_same_cause or self._may_have_contained(group, failed_s)):
                 candidates.append((group.read_ms, group.grouping_version, is_same_cause, former_key))
         if not candidates:
             return
-        *_, is_same_cause, former_key = max(candidates)
+        _, version, is_same_cause, former_key = max(candidates)
         self._former_keys[key].add(former_key)
-        if is_same_cause or failed_s:
+        if is_same_cause or failed_s or version < VERSION:
             self._continued.add(key)
+
+    def _may_have_contained(self, broader: FailureGroup, failed_s: int | None) -> bool:
+        """A later failure was never in a broader group, and may be a new problem that must not start out silenced."""
+        if failed_s:
+            return failed_s * 1000 <= broader.read_ms
+        return broader.grouping_version < VERSION or self._reader.failure_mapping is not None
 
     def _copy_settings(self, group: FailureGroup, former: Sequence[FailureGroup]) -> None:
         curated = [one for one in former if one.silenced or one.events.exists()]

@@ -1,7 +1,7 @@
 """The kinds of job that share the replay loop, each with its own parameters."""
 
 from collections.abc import Mapping
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal, get_args
 
 import msgspec
 
@@ -352,6 +352,7 @@ class ResolveSpec(Spec, frozen=True, kw_only=True, tag="resolve"):
 
 
 _AnySpec = ReplaySpec | DeleteSpec | ArchiveSpec | PutBackSpec | PutBackInArchiveSpec | ResolveSpec
+_ALL_OPTIONS = {name for kind in get_args(_AnySpec) for name in kind.__struct_fields__}
 
 
 def parse_replay_spec(params: Mapping[str, Any]) -> Spec:
@@ -368,4 +369,6 @@ def serialize_replay_spec(spec: Spec) -> dict[str, Any]:
 
 def change_options[S: Spec](spec: S, **options: object) -> S:
     """Return a copy with those of the options that its kind has."""
+    if unknown := options.keys() - _ALL_OPTIONS:
+        raise TypeError(f"No job has the options {sorted(unknown)}.")
     return msgspec.structs.replace(spec, **{name: options[name] for name in options.keys() & spec.__struct_fields__})

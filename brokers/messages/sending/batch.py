@@ -23,16 +23,14 @@ GONE = frozenset({MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SE
 class SourceMessage(msgspec.Struct, frozen=True, gc=False):
     """A message that a replay has read from a queue or from the archive.
 
-    `consumer` is set for a message from a queue, and `archive_id` and `group_key` for one from the archive, and `slot`
-    (a segment ID and a position) for an undo copy. If the message may already have been sent,
-    `doubt` is the reason.
+    `consumer` is set for a message from a queue, `archive_id` for one from the archive, and `slot` (a segment ID and a
+    position) for an undo copy. If the message may already have been sent, `doubt` is the reason.
     """
 
     raw: Delivery
     digest: bytes
     consumer: ConsumerChannel | None = None
     archive_id: int = 0
-    group_key: str = ""
     slot: tuple[int, int] = (0, 0)
     doubt: Doubt = Doubt.NONE
     ttl_ms: int | None = None

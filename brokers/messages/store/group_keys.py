@@ -1,4 +1,4 @@
-"""Sets `ArchivedMessage.group_key`. For a backlog, the archive's scan does, because it analyzes each message anyway."""
+"""Sets `ArchivedMessage.group_key`. The archive's scan keeps it current, and computes it for a backlog."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -21,10 +21,10 @@ def compute_initial_group_keys(reader: ContentReader, messages: Sequence[Deliver
     return [reader.read(message).group_key for message in messages]
 
 
-def save_missing_group_keys(broker_id: int, vhost: str, queue: str, ids_by_key: Mapping[str, list[int]]) -> None:
+def save_group_keys(broker_id: int, vhost: str, queue: str, ids_by_key: Mapping[str, list[int]]) -> None:
     if not ids_by_key:
         return
     with transaction.atomic():
         lock_keys(broker_id, vhost, queue)
         for key, ids in ids_by_key.items():
-            ArchivedMessage.objects.filter(match_ids(ids), group_key="").update(group_key=key)
+            ArchivedMessage.objects.filter(match_ids(ids)).exclude(group_key=key).update(group_key=key)

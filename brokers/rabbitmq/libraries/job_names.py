@@ -31,14 +31,17 @@ _FIELDS: Final = {
 _HAS_FIELD: Final = re.compile(rb'"(?:%b|specversion)"\s*:' % "|".join(_FIELDS.keys() - {"type"}).encode())
 _LARGEST_BODY: Final = 1 << 20
 # Text, email addresses, URLs and file paths don't match.
-_NAME: Final = re.compile(r"(?!.*://)[A-Za-z_\\][\w.:\\/+$-]{0,199}", re.ASCII)
-_PART: Final = re.compile(r"[A-Za-z0-9]+")
-# A number, a hash or a random string. `v2`, `S3Upload` and `Form1099Job` are none.
-_ID: Final = re.compile(r"^\d|\d{3}$|\d\D+\d|^[0-9a-fA-F]{8,}$")
+_NAME: Final = re.compile(r"(?!.*://)(?:[^\W\d]|\\)[\w.:\\/+$-]{0,199}")
+# A UUID, a number, a hash or a random string. `v2`, `2fa`, `Office365`, `V1ToV2` and `Form1099Job` are none.
+_ID: Final = re.compile(
+    r"(?<![^\W_])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d+|[0-9a-f]{8,}|[a-z]*(?:\d+[a-z]+){2}\d[a-z\d]*)"
+    r"(?![^\W_])|(?<!\d)\d{4,}(?![^\W_])",
+    re.IGNORECASE,
+)
 
 
 def read_job_name(message: Message) -> str:
-    """Return the name up to the first ID in it, such as `reports.build.…`. It is empty if the message has none."""
+    """Return the name without its IDs, such as `reports.build.…`. It is empty if the message has none."""
     return _remove_ids(message.find_text(HEADERS)[1][:201]) or _remove_ids(_read_field(message)[:201])
 
 
@@ -56,9 +59,4 @@ def _read_field(message: Message) -> str:
 
 @lru_cache(maxsize=1024)
 def _remove_ids(name: str) -> str:
-    if not _NAME.fullmatch(name):
-        return ""
-    for part in _PART.finditer(name):
-        if _ID.search(part[0]):
-            return f"{name[: part.start()]}…" if part.start() else ""
-    return name
+    return _ID.sub("…", name) if _NAME.fullmatch(name) and not _ID.match(name) else ""

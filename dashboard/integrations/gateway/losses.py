@@ -88,12 +88,12 @@ def _parse_message(body: Mapping[str, Any]) -> RawMessage:
     payload = str(body.get("payload", "")).encode()
     properties = body.get("properties")
     headers = properties.get("headers") if isinstance(properties, dict) else None
-    if isinstance(headers, dict):
-        headers = convert_untyped_header(headers)["value"]
     try:
+        if isinstance(headers, dict):
+            headers = convert_untyped_header(headers)["value"]
         encoded = message_from_json({"properties": {"headers": headers or {}}}).properties
         return RawMessage(
             b"", key, encoded, b64decode(payload) if body.get("payload_encoding") == "base64" else payload
         )
-    except (InvalidMessageError, CodecError, ValueError) as error:
+    except (InvalidMessageError, CodecError, ValueError, RecursionError) as error:
         raise ActionRefusedError(f"Nothing was published: {error}") from error

@@ -313,7 +313,7 @@ def serialize_archived_message(
     """Serialize an archived message, omitting a large body unless `full_body` is set."""
     with_body = full_body or row.size <= MOST_IN_A_LIST
     raw = to_peeked_message(0, row).raw
-    group_key = row.group_key or reader.read(raw).group_key
+    group_key = reader.read(raw).group_key
     # Masking needs the body even if it is left out, because headers can repeat its values.
     if not with_body and not reader.has_masking_rules:
         raw = replace(raw, body=b"")

@@ -24,6 +24,7 @@ from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, m
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from brokers.topology.stored import load_packed_topology
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
@@ -243,6 +244,7 @@ def get_archived_message(
     reader = get_masked_or_unmasked_content_reader(
         get_api_actor(request), broker, row.vhost, row.queue, query.reveal, digest=bytes(row.digest).hex()
     )
+    reader = replace(reader, topology=load_packed_topology(broker.pk, row.vhost))
     return build_json_response(shapes.serialize_archived_message(row, reader, full_body=True))
 
 

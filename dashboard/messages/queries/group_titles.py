@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.errors import ArchiveUnreadableError, MessageGoneError
 from brokers.messages.index.extract import summarize_group
 from brokers.messages.index.index import GroupSummary, load_summary
@@ -33,7 +33,7 @@ def find_group_title(broker_id: int | None, vhost: str, queue: str, key: str) ->
     row = get_stored_messages().filter(**place, group_key=key).order_by("place", "pk").first()
     if row is not None:
         with suppress(ArchiveUnreadableError, MessageGoneError):
-            content = load_content_reader(row.queue).read(read_content(row))
+            content = load_queue_reader(broker_id, vhost, queue).read(read_content(row))
             return build_group_title(summarize_group(content))
     scans = get_usable_scans().filter(**place)
     for peeked in ScanGroup.objects.filter(scan__in=scans, group__key=key).select_related("scan"):

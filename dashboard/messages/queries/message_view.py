@@ -83,7 +83,6 @@ class MessageView:
 
     number: int
     digest: str
-    group: str
     title: str
     why: str
     routing_key: str
@@ -120,7 +119,6 @@ def build_message_view(
     return MessageView(
         number=number,
         digest=digest,
-        group=failure.key,
         title=failure.title,
         why=failure.title.split(": ", 1)[0],
         routing_key=_decode_text(origin.routing_key if origin else message.routing_key),

@@ -133,7 +133,7 @@ def _find_missing_option(rule: AutoScanRule, checked: list[QueuePreview]) -> str
 
 
 def _read_link(request: HttpRequest) -> dict[str, str] | None:
-    """A link has a queue's `name`, or else patterns. It can't preselect a risky option."""
+    """A link has a queue's `name`, or else patterns."""
     values = {field: request.GET.get(field, "") for field in ("broker", "vhost", "include", "exclude", "mode")}
     if name := request.GET.get("name"):
         return values | {"vhost": escape_glob(values["vhost"]), "include": format_pattern_list([escape_glob(name)])}
@@ -166,8 +166,8 @@ def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem:
         "selection": build_selection_values(rule.selection),
         "still_collected": acting.list_excluded_but_collected(rule),
         "preview": preview,
-        "scan": _describe_mode(request, queues, FollowMode.SCAN),
-        "collect": _describe_mode(request, queues, FollowMode.COLLECT),
+        "scan": _describe_mode(request, rule, queues, FollowMode.SCAN),
+        "collect": _describe_mode(request, rule, queues, FollowMode.COLLECT),
         "form": AutoScanRuleForm(initial={"raise_delivery_counts": rule.raise_delivery_counts}),
         "asks_about_counts": rule.raise_delivery_counts or not queues or any(one.raises_counts for one in queues),
         "storage": load_settings(),
@@ -177,7 +177,9 @@ def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem:
     return render(request, "messages/auto_scans/follow.html", context, status=status)
 
 
-def _describe_mode(request: HttpRequest, queues: list[QueuePreview], mode: FollowMode) -> dict[str, Any]:
+def _describe_mode(
+    request: HttpRequest, rule: AutoScanRule, queues: list[QueuePreview], mode: FollowMode
+) -> dict[str, Any]:
     rows = [(queue, queue.get_verdict(mode)) for queue in queues]
     working = [queue for queue, verdict in rows if verdict.obstacle is None]
     shared = [queue.key for queue in working if queue.other_reader]
@@ -188,7 +190,7 @@ def _describe_mode(request: HttpRequest, queues: list[QueuePreview], mode: Follo
         "working": len(working),
         "ready": sum(queue.ready or 0 for queue in working),
         "policies": sum(verdict.sets_policy for _, verdict in rows),
-        "allows_policy": bool(request.POST.get(f"{mode}_policy")) or not was_submitted,
+        "allows_policy": bool(request.POST.get(f"{mode}_policy") or (rule.only_queue and not was_submitted)),
         "shared_keys": json.dumps(shared) if shared else "",
         "unknown_readers": working[0].unknown_readers if working else "",
         "amqp10_warning": max((queue.amqp10_warning for queue in working), default=""),

@@ -50,7 +50,8 @@ class SourceFinder:
     """Finds the source queues of the messages in the dead-letter queue `queue`.
 
     `target_topology` is needed only if the replay publishes to another vhost. If Warren has stored the messages,
-    `archived_from` is what polls have seen of their queue.
+    `archived_from` is what polls have seen of their queue. `former` is the finder of the failure groups, which still
+    knows deleted queues.
     """
 
     def __init__(
@@ -59,7 +60,9 @@ class SourceFinder:
         topology: Topology,
         target_topology: Topology | None = None,
         archived_from: QueueDetail | None = None,
+        former: SourceFinder | None = None,
     ) -> None:
+        self._former = former
         self._archived_from = archived_from
         self.paths = MessagePaths(topology)
         self.target_paths = MessagePaths(target_topology) if target_topology else self.paths
@@ -105,6 +108,11 @@ class SourceFinder:
 
     def _check_claims(self, claims: Claims) -> Source:
         source = self._find_failure(claims)
+        if self._former and source.queue:
+            # Another queue that fits now is no substitute for a deleted one.
+            earlier = self._former.check_claims(claims)
+            if earlier.queue and earlier.queue != source.queue and earlier.queue not in self._topology.queues:
+                source = earlier
         detail = self._archived_from
         if detail is None or self.is_dead_letter_queue:
             return source

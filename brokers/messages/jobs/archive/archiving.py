@@ -8,13 +8,15 @@ safety copy. If it has no ID, it is archived again and marked as a possible dupl
 from collections.abc import Sequence
 from functools import cache
 
-from django.db.models import QuerySet
+from django.db.models import Q, QuerySet
 
 from brokers.core.large_tables import match_ids
-from brokers.messages.content.grouping import VERSION
 from brokers.messages.content.reading import load_content_reader, load_queue_reader
+from brokers.messages.index.layout import load_manifest
+from brokers.messages.index.store import find_latest_scan
+from brokers.messages.index.upkeep import is_outdated
 from brokers.messages.jobs.archive.consume_loop import Archiver, ArchiveResult
-from brokers.messages.models import ArchivedMessage, FailureGroup, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading import queue_lock
 from brokers.messages.reading.queues import facts
 from brokers.messages.reading.queues.planning import PeekMethod
@@ -71,20 +73,17 @@ def search_archive(
 
 
 def _filter_by_group(messages: QuerySet[ArchivedMessage], key: str) -> QuerySet[ArchivedMessage]:
-    """Filter one queue's messages. A message matches by its stored key, or by the key that it has now."""
+    """Filter one queue's messages. Only those whose stored key isn't current are read."""
     place = messages.values_list("broker_id", "vhost", "queue").first()
     if place is None:
         return messages
-    broker_id, vhost, queue = place
-    reader = load_queue_reader(broker_id, vhost, queue)
-    # Stay fast in a large archive: a message that is listed under another current key remains there.
-    current = FailureGroup.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, grouping_version=VERSION)
-    others = messages.exclude(group_key=key)
-    if current.filter(key=key).exists():
-        others = others.exclude(group_key__in=current.values("key"))
-    rows = storage.iter_loaded_messages(others.values_list("pk", flat=True))
+    scan = find_latest_scan(*place, is_archive=True)
+    last_id = load_manifest(scan).last_id if scan and not is_outdated(scan) else 0
+    is_current = Q(place=Place.HERE, pk__lte=last_id) & ~Q(group_key="")
+    reader = load_queue_reader(*place)
+    rows = storage.iter_loaded_messages(messages.exclude(is_current).values_list("pk", flat=True))
     ids = [row.pk for row in rows if reader.read(read_content(row)).group_key == key]
-    return messages.filter(group_key=key) | filter_by_ids(messages, ids)
+    return messages.filter(is_current, group_key=key) | filter_by_ids(messages, ids)
 
 
 def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> QuerySet[ArchivedMessage]:

@@ -170,7 +170,7 @@ def forecast_replay_of_stored_messages(spec: Spec, source: Broker, target: Broke
         if spec.undo_of is None:
             rows = get_archived_messages(source, spec.vhost, spec.queue)
             for row in iter_loaded_messages(rows.values_list("pk", flat=True)[:most]):
-                forecast.add_message(row_to_delivery(row), get_duplicate_warning(row), row.group_key)
+                forecast.add_message(row_to_delivery(row), get_duplicate_warning(row))
             damaged = rows.filter(segment__in=get_damaged_segments()).count()
         else:
             for copy in islice(iter_source_messages(spec.undo_of), most):
@@ -270,10 +270,10 @@ class _Forecast:
         self._gone: set[str] = set()
         self._examined = self._chosen = self._size = 0
 
-    def add_message(self, message: Delivery, doubt: str = "", group_key: str = "") -> None:
+    def add_message(self, message: Delivery, doubt: str = "") -> None:
         self._examined += 1
         first = self._spec.first
-        if not self._filter.is_selected(message, group_key) or (first is not None and self._chosen >= first):
+        if not self._filter.is_selected(message) or (first is not None and self._chosen >= first):
             return
         self._chosen += 1
         self._size += len(message.body)

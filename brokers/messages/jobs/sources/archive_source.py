@@ -110,15 +110,15 @@ class ArchiveSource(StoredSource):
 
     def _load_messages(self, ids: list[int]) -> Iterator[SourceMessage]:
         """Model instances would take longer to build than their messages take to send."""
-        columns = ("pk", "segment", "slot", "redelivered", "digest", "group_key", "doubt")
+        columns = ("pk", "segment", "slot", "redelivered", "digest", "doubt")
         rows = sorted(_get_rows(ids).values_list(*columns, F("expires_ms") - F("archived_ms")))
         contents = self._load_contents([row[:3] for row in rows])
-        for pk, _, _, redelivered, digest, group_key, code, ttl_ms in rows:
+        for pk, _, _, redelivered, digest, code, ttl_ms in rows:
             if (content := contents.get(pk)) is None:
                 continue
             doubt = Doubt(code) if code and not self._ignores_doubts else Doubt.NONE
             delivery = build_delivery(content, redelivered=redelivered)
-            yield SourceMessage(delivery, bytes(digest), archive_id=pk, group_key=group_key, doubt=doubt, ttl_ms=ttl_ms)
+            yield SourceMessage(delivery, bytes(digest), archive_id=pk, doubt=doubt, ttl_ms=ttl_ms)
 
     def _load_contents(self, positions: list[tuple[int, int | None, int]]) -> dict[int, RawMessage | None]:
         """Return the contents by ID. `positions` has each message's ID, segment and slot."""

@@ -86,7 +86,7 @@ class MessageIntake:
             if not is_stopping and not self.has_read_enough:
                 self.source.read_one_more()
             return
-        if not self._filter.is_selected(incoming.raw, incoming.group_key):
+        if not self._filter.is_selected(incoming.raw):
             self.examined += 1
             self.source.keep_messages((incoming,), NOT_CHOSEN)
             return

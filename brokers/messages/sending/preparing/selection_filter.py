@@ -42,11 +42,7 @@ class ReplayFilter:
         self._left[digest] -= 1
         return self._left[digest] >= 0
 
-    def is_selected(self, message: Delivery, group_key: str = "") -> bool:
-        """Return whether a message is selected for replay.
-
-        `group_key` is the key that an archived message was stored with, which also selects it.
-        """
+    def is_selected(self, message: Delivery) -> bool:
         chosen = self._selection
         if self._selects_all:
             return True
@@ -58,7 +54,7 @@ class ReplayFilter:
         content = self._reader.read(message)
         if self._reader.has_masking_rules and not self._matches_content(content):
             return False
-        return not chosen.groups or group_key in chosen.groups or content.group_key in chosen.groups
+        return not chosen.groups or content.group_key in chosen.groups
 
     def _matches_content(self, content: Content) -> bool:
         chosen = self._selection
@@ -82,7 +78,7 @@ class ReplayFilter:
             headers = ()
         if chosen.routing_key and (origin or message).routing_key != chosen.routing_key.encode():
             return False
-        if chosen.source_queue and chosen.source_queue != content.failure_group.source_queue:
+        if chosen.source_queue and chosen.source_queue != content.selectable_source_queue:
             return False
         texts = {name.decode(errors="replace"): format_header_value(field) for name, field in headers}
         if any(texts.get(name) != value for name, value in chosen.headers.items()):

@@ -24,6 +24,8 @@ JOBS = {
     "next to a type": ({"message-type": "Job"}, {"jobName": "sync"}, "Job · sync"),
     "same as the type": ({"task": "sync"}, {"task_name": "sync"}, "sync"),
     "numbered": ({}, {"job_name": "reports.build.4711"}, "reports.build.…"),
+    "with an ID inside": ({}, {"job_name": "tenant.17.sync4711.k3x9Qp2LmZ"}, "tenant.….sync….…"),
+    **{name: ({}, {"job_name": name}, name) for name in ("Office365", "V1ToV2", "billing.2fa.send", "prüfen")},
     "with a UUID": ({}, {"job_name": "export-abcdefab-e89b-12d3-a456-426614174000"}, "export-…"),
 }
 NOT_NAMES = {
