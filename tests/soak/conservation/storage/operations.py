@@ -48,7 +48,7 @@ class Operation:
         return state == "running" and 0 < self._warren.query_database(sql, job_id)[0][0] < len(self.numbers)
 
     def count_archived(self) -> int:
-        sql = "SELECT count(*) FROM letters_inboxletter WHERE vhost = ? AND place = 'sealed'"
+        sql = "SELECT count(*) FROM letters_inboxletter WHERE vhost = ? AND place = 'here'"
         return self._warren.query_database(sql, self.vhost)[0][0]
 
     def _collect(self) -> None:
