@@ -88,6 +88,8 @@ class BrokerObject(models.Model):
     revision = models.PositiveBigIntegerField()
     first_seen_ms = models.BigIntegerField()
     gone_ms = models.BigIntegerField(null=True)
+    # The last `gone_ms` of an object that was recreated.
+    was_gone_ms = models.BigIntegerField(null=True)
     # When Warren itself last read this queue's messages. Setting it doesn't change `revision`.
     last_read_ms = models.BigIntegerField(null=True)
 

@@ -238,7 +238,7 @@ def save_object_details_and_deletions(
         changed,
         update_conflicts=True,
         unique_fields=["id"],
-        update_fields=["detail", "gone_ms", "revision"],
+        update_fields=["detail", "gone_ms", "was_gone_ms", "revision"],
         batch_size=BATCH,
     )
     state.save(update_fields=["value"])
@@ -254,6 +254,7 @@ def _find_changed_rows(
         detail = details.get(row.slot, bytes(row.detail))
         gone_ms = gone.get(row.slot, row.gone_ms)
         if detail != bytes(row.detail) or gone_ms != row.gone_ms:
+            row.was_gone_ms = row.gone_ms or row.was_gone_ms
             row.detail, row.gone_ms = detail, gone_ms
             changed.append(row)
     return changed

@@ -5,7 +5,7 @@ from typing import Final
 
 from brokers.messages.content.source.claims import read_claims
 from brokers.rabbitmq.amqp.fields import decode_value
-from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, SENT_BY, SENT_TO
+from brokers.rabbitmq.dead_letters.deaths import DEATH, DEATH_HEADERS, SENT_BY, SENT_TO
 from brokers.rabbitmq.libraries import read_message
 from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.libraries.failures import is_rejection, read_sent_header
@@ -14,6 +14,8 @@ from brokers.rabbitmq.libraries.failures import is_rejection, read_sent_header
 REPLAY_KEY: Final = b"x-warren-replay-key"
 # Unique to each publish. Unlike the key, it is never taken from the message, so it identifies a returned message.
 PUBLISH_ID: Final = b"x-warren-publish"
+# Precedes the replay ID of a message that was moved to its queue, and hasn't failed since.
+MOVED: Final = "moved:"
 DROPPED_HEADERS: Final = DEATH_HEADERS | {b"CC", b"BCC"}
 
 
@@ -40,6 +42,17 @@ def read_replay_id(properties: bytes, reached: Collection[str] | None = None) ->
     """
     token = read_sent_header(properties, SENT_BY).decode(errors="replace")
     return "" if not token or _has_inherited_id(read_message(properties), reached) else token
+
+
+def read_arrival_id(properties: bytes, queue: str) -> str:
+    """Return the replay ID of a message in `queue`, after `MOVED` if that replay brought it there."""
+    token = read_replay_id(properties)
+    is_moved = token and read_sent_header(properties, SENT_TO) == queue.encode()
+    return MOVED + token if is_moved and DEATH not in read_message(properties).headers else token
+
+
+def has_failed_again(arrival_id: str) -> bool:
+    return bool(arrival_id) and not arrival_id.startswith(MOVED)
 
 
 def _has_inherited_id(message: Message, reached: Collection[str] | None) -> bool:

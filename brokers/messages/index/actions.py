@@ -13,6 +13,7 @@ from typing import Final
 
 import numpy as np
 from django.db.models import Count, Max, Q, QuerySet
+from django.db.models.functions import Coalesce
 from numpy.typing import NDArray
 
 from brokers.core import clock
@@ -57,9 +58,10 @@ def store_put_back_messages(job: Job, vhost: str, queue: str, messages: Sequence
 
 
 def find_queue_deletion_ms(scan: Scan) -> int | None:
-    """Return when a poll found that a queue no longer exists, unless its peek was read after that."""
+    """Return when a poll last found that a queue was deleted, unless its peek was read after that."""
     queues = BrokerObject.objects.filter(broker=scan.broker_id, kind="queue", vhost=scan.vhost, name=scan.queue)
-    return queues.filter(gone_ms__gte=scan.scanned_ms or 0).values_list("gone_ms", flat=True).first()
+    last_ms: int | None = queues.values_list(Coalesce("gone_ms", "was_gone_ms"), flat=True).first()
+    return last_ms if last_ms and last_ms >= (scan.scanned_ms or 0) else None
 
 
 def reflects_actions(scan: Scan) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 import numpy as np
 
 from brokers.jobs.models import Job
-from brokers.messages.content.replay_headers import read_publish_id
+from brokers.messages.content.replay_headers import MOVED, read_publish_id
 from brokers.messages.identity import hash_message, hash_original_body
 from brokers.messages.index import store
 from brokers.messages.index.index import load_index
@@ -30,10 +30,10 @@ def load_failure_ids(job_id: int) -> set[bytes]:
 
 
 def iter_scanned_failures(scans: Iterable[Scan], tokens: Collection[str]) -> Iterator[store.StoredMessage]:
-    """Yield the scanned messages that failed after the replays with these tokens. Raises ScanUnavailableError."""
+    """Yield the scanned messages that the replays with these tokens have sent. Raises ScanUnavailableError."""
     for scan in scans:
         index = load_index(scan)
-        numbers = [number for number, token in enumerate(index.tokens) if token and token in tokens]
+        numbers = [number for number, token in enumerate(index.tokens) if token and token.removeprefix(MOVED) in tokens]
         rows = np.flatnonzero(np.isin(index.records["token"], numbers)).tolist()
         yield from (message for message in iter_messages(scan, index, rows) if message.has_content)
 

@@ -10,6 +10,7 @@ from django.db.models.functions import Length
 from numpy.typing import NDArray
 
 from brokers.core import clock
+from brokers.messages.content.replay_headers import has_failed_again
 from brokers.messages.index import store
 from brokers.messages.index.fields import collect_block_columns
 from brokers.messages.index.index import MAX_NAMES
@@ -189,7 +190,7 @@ def _build_tally(records: NDArray[Any], tokens: list[str]) -> Tally:
         tally.times = _count_values(known - (known - tally.first_s) % step)
     numbers = records["token"]
     for token, count in _count_values(numbers).items():
-        if token:
+        if has_failed_again(tokens[token]):
             is_returned = numbers == token
             tally.came_back[tokens[token]] = count, int(times[is_returned].max())
     return tally

@@ -11,7 +11,7 @@ import msgspec
 from brokers.messages.content import grouping
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import MASK, Content, ContentReader
-from brokers.messages.content.replay_headers import decode_count, read_replay_id
+from brokers.messages.content.replay_headers import decode_count, read_arrival_id
 from brokers.messages.index.index import GroupSummary, Route
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import get_raw_headers, get_text_property, split_properties
@@ -87,7 +87,7 @@ def extract_group_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
         group_key=content.group_key,
         failed_s=read_failure_time(message.properties, message.body),
         route=route,
-        replay_token=read_replay_id(message.properties),
+        replay_token=read_arrival_id(message.properties, reader.queue),
         replays=_read_replay_count(message.properties),
         fields={},
         search_text="",
@@ -108,7 +108,7 @@ def iter_index_entries(reader: ContentReader, messages: Sequence[RawMessage]) ->
 
 def _extract_batch(reader: ContentReader, messages: Sequence[RawMessage]) -> list[IndexEntry]:
     """Run each step for all messages before the next step, which measures about a third faster than one by one."""
-    tokens = [read_replay_id(message.properties) for message in messages]
+    tokens = [read_arrival_id(message.properties, reader.queue) for message in messages]
     times = [read_failure_time(message.properties, message.body) for message in messages]
     contents = [reader.read(message) for message in messages]
     sizes = [max(content.size, len(content.body.data)) for content in contents]

@@ -11,6 +11,7 @@ import numpy as np
 from cachetools import TTLCache
 from numpy.typing import NDArray
 
+from brokers.messages.content.replay_headers import has_failed_again
 from brokers.messages.identity import DIGEST_SIZE
 from brokers.messages.index.layout import BlockRows, Manifest, load_manifest
 from brokers.messages.index.records import FORGOTTEN, RECORD, Removal, RemovalKind, Segment, TextState, iter_spans
@@ -159,7 +160,7 @@ class ScanIndex:
     @property
     def repeated_failures_mask(self) -> Mask:
         """A boolean array that selects the messages that failed again after a replay."""
-        mask: Mask = self.records["token"] > 0
+        mask: Mask = np.array([*map(has_failed_again, self.tokens)], np.bool_).take(self.records["token"])
         return mask
 
     def build_mask_for_groups(self, keys: Iterable[str]) -> Mask:

@@ -16,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.jobs.models import Job
+from brokers.messages.content.replay_headers import MOVED
 from brokers.messages.index.actions import get_removal_kind
 from brokers.messages.index.index import Mask, Rows, ScanIndex
 from brokers.messages.index.records import Removal, RemovalKind, to_position, to_segment_ids
@@ -227,7 +228,7 @@ class Stories:
         if not step.scan.is_peek:
             ways.append((RemovalKind.ARCHIVED, step.digest))
         ways += _list_put_back_ways(step)
-        return [*ways, ("token", step.replay_token)] if step.replay_token else ways
+        return [*ways, ("token", step.replay_token.removeprefix(MOVED))] if step.replay_token else ways
 
     def _list_ways_out(self, step: Step) -> list[_Way]:
         removal = step.removal

@@ -8,7 +8,7 @@ from brokers.core.units.plurals import format_message_count
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_table, print_to_stderr
 
-_STATES = {"queued": "in the dead-letter queue", "archived": "in the archive"}
+_STATES = {"queued": "in the dead-letter queue", "archived": "in the archive", "gone": "missing from its queue"}
 
 
 def run(client: Client, options: Namespace) -> int:
@@ -29,7 +29,7 @@ def run(client: Client, options: Namespace) -> int:
     if not any(found[name] for name in ("total", "searched", "oldest_scan_at", "not_searched")):
         raise CliError("Nothing was searched: no dead-letter queue with messages matches. Check --vhost and --queue.")
     shown = f", showing {len(found['items']):,}" if len(found["items"]) < found["total"] else ""
-    oldest = f" The oldest scan is from {found['oldest_scan_at']}." if found["oldest_scan_at"] else ""
+    oldest = f" The oldest peek is from {found['oldest_scan_at']}." if found["oldest_scan_at"] else ""
     print_to_stderr(f"Searched {format_message_count(found['searched'])} and found {found['total']:,}{shown}.{oldest}")
     if found["searched_in_part"]:
         print_to_stderr(f"Too large to search completely: {format_message_count(found['searched_in_part'])}.")
@@ -46,7 +46,8 @@ def _restore_quotes(term: str) -> str:
 
 
 def _iter_rows(client: Client, message: Json) -> Iterator[tuple[str, ...]]:
-    yield _format_queue(client, message), _STATES.get(message["state"], "removed"), "", message["preview"]
+    state = _STATES.get(message["state"], message["state"].replace("_", " "))
+    yield _format_queue(client, message), state, "", message["preview"]
     for event in message["story"]:
         by_whom = f" by {event['by']}" if event["by"] else ""
         yield "", event["kind"].replace("_", " ") + by_whom, event["at"] or "", event["text"]

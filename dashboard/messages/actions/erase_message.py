@@ -29,13 +29,13 @@ _NOTES = (
 
 
 class LastCopiesError(ActionRefusedError):
-    """Matching messages still wait for a replay, and the user hasn't said which of them to erase."""
+    """Matching messages are still waiting for a replay, and the user hasn't said which of them to erase."""
 
     def __init__(self, rows: list[ArchivedMessage]) -> None:
         ids = ", ".join(str(row.pk) for row in rows[:_NAMED_IDS]) + (", …" if len(rows) > _NAMED_IDS else "")
         super().__init__(
-            f"The archive has the last copy of {format_message_count(len(rows))} that still "
-            f"{'waits' if len(rows) == 1 else 'wait'} for a replay. Nothing was erased. "
+            f"The archive has the last copy of {format_message_count(len(rows))} that "
+            f"{'is' if len(rows) == 1 else 'are'} still waiting for a replay. Nothing was erased. "
             f"Set last_copies to the IDs to erase ({ids}), or to an empty list to keep them."
         )
         self.rows = rows
@@ -102,7 +102,9 @@ class MessageErasure:
             raise LastCopiesError(waiting)
         chosen = sorted(set(self.last_copies or ()))
         kept = copies.archived.exclude(pk__in=chosen).count()
-        counts = _count_copies(copies, copies.archived.filter(pk__in=chosen))
+        counts = list(_count_copies(copies, copies.archived.filter(pk__in=chosen)))
+        if not counts:
+            counts = [(f"Kept by the peek at {queue}", count) for queue, count in copies.peeked_counts.items() if count]
         return Preview(
             DestructiveAction.DELETE_ARCHIVED,
             (self.broker,),
@@ -110,7 +112,7 @@ class MessageErasure:
             "Erase copies" if kept else "Erase all copies",
             tuple(Loss(self.broker.name, self.vhost, *row, kind="copies") for row in counts),
             notes=_NOTES,
-            warning=f"The archive keeps {format_message_count(kept)} with the same content." if kept else "",
+            warning=f"The archive keeps the {format_message_count(kept)} that you didn’t select." if kept else "",
             undo="You cannot undo this.",
             always=True,
             vhost=self.vhost,

@@ -316,7 +316,7 @@ def _load_depths(rights: Rights, visible: VisibleScans, brokers: list[VisibleBro
 def _load_other_depth(rights: Rights, place: _Place) -> _Depth:
     """Return the depth of a scanned queue that is not listed as a dead-letter queue."""
     queue = None if place[3] else find_queue(rights, *place[:3], clock.now_ms())
-    if queue is None:
+    if queue is None or queue.gone_ms is not None:
         return _Depth()
     total, unacked = queue.get_metric("total"), queue.get_metric("unacked")
     return _Depth(int(max(0, total)), int(max(0, unacked)), not queue.stale and not math.isnan(total))

@@ -178,15 +178,15 @@ class ArchiveListing:
             yield row
 
     def _iter_scans(self) -> Iterator[ArchiveRow]:
-        scans = get_usable_scans().filter(kind=ScanKind.PEEK, count__gt=0, **self._scope).order_by("queue", "pk")
-        for broker_id, vhost, name, count, expires_ms in scans.values_list(
-            "broker", "vhost", "queue", "count", "expires_ms"
-        ):
+        scans = get_usable_scans().filter(kind=ScanKind.PEEK, **self._scope).order_by("queue", "pk")
+        stored = get_segments(Reason.PEEKED).filter(key__scan_id__in=scans.values("pk"))
+        counts = dict(stored.values_list("key__scan_id").annotate(Sum("count")))
+        for pk, broker_id, vhost, name, expires_ms in scans.values_list("pk", "broker", "vhost", "queue", "expires_ms"):
             queue = broker_id, vhost, name
-            if not self._can_see(queue):
+            if not (count := counts.get(pk)) or not self._can_see(queue):
                 continue
             row = self._create_row(queue)
-            row.counts_by_reason["Copied by the last peek, which removed nothing from the queue."] = count
+            row.counts_by_reason["Copied by peeks, which removed nothing from the queue."] = count
             row.add_expiry(expires_ms)
             if self._may(Permission.PEEK, row):
                 row.url = f"{build_dead_letters_url(*queue)}&archived=0"

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, urlencode
 from brokers.core.text import formats
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import Content, ContentReader
-from brokers.messages.content.replay_headers import read_replay_id
+from brokers.messages.content.replay_headers import has_failed_again, read_arrival_id
 from brokers.messages.followed.collected import is_collected
 from brokers.messages.index.index import Rows, ScanIndex
 from brokers.messages.index.segments import iter_messages
@@ -133,7 +133,8 @@ def load_sample_messages(scan: Scan, index: ScanIndex, reader: ContentReader, ro
         view = _build_scanned_message_view(scan, message, content)
         name, value = fields[0] if fields else ("", dict(view.properties).get("message_id", ""))
         label = f"{name} {value}" if name and value.isdigit() else value or f"Message {message.position:,}"
-        samples.append(SampleMessage(view, label, came_back=bool(read_replay_id(message.raw.properties))))
+        came_back = has_failed_again(read_arrival_id(message.raw.properties, scan.queue))
+        samples.append(SampleMessage(view, label, came_back=came_back))
     return samples
 
 

@@ -3,7 +3,7 @@
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from itertools import islice
 from typing import Final
@@ -16,7 +16,7 @@ from brokers.jobs.models import Job
 from brokers.messages.content.bodies import format_body
 from brokers.messages.content.grouping import build_failure_group
 from brokers.messages.content.reading import Content, load_queue_reader
-from brokers.messages.content.replay_headers import read_publish_id
+from brokers.messages.content.replay_headers import MOVED, has_failed_again, read_publish_id
 from brokers.messages.index.actions import find_queue_deletion_ms
 from brokers.messages.index.extract import ERROR, summarize_group
 from brokers.messages.index.index import load_index
@@ -30,6 +30,7 @@ from brokers.messages.ledger.ledger import find_send_ms
 from brokers.messages.ledger.spec import REPLAY, parse_replay_spec
 from brokers.messages.models import ArchivedMessage, Reason, Scan, ScanKind
 from brokers.messages.sending.watch.replay_outcome import get_replay_result
+from brokers.messages.store.notes import Doubt
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from dashboard.messages.queries.scan_status import datetime_from_ms
@@ -47,7 +48,7 @@ LABELS: Final = {
 }
 _QUEUE_DELETED: Final = "Queue deleted"
 _COPY_KINDS: Final = {Reason.UNDO: "undo", Reason.ARCHIVED: "safety", Reason.EDIT: "edit"}
-_COPY_LABELS: Final = {"undo": "Kept for undo", "safety": "Archived without proof of delivery", "edit": "Edit kept"}
+_COPY_LABELS: Final = {"undo": "Undo copy kept", "safety": "Archived without proof of delivery", "edit": "Edit kept"}
 _GONE: Final = "It expired, was consumed or purged, or a consumer was holding it."
 _PREVIEW_FIELDS: Final = 4
 _COMPARED_FIELDS: Final = 200
@@ -196,10 +197,14 @@ class Search:
             state = (last.put_back or last.removal).kind.value
         label = LABELS[state]
         url = "" if last.removal else _get_message_url(last)
-        if state == "queued" and (deleted_ms := self._find_deletion_ms(last.scan)):
+        if state == "queued" and (deleted_ms := self._find_deletion_ms(last.scan) or 0) >= last.stored_ms:
             story.append(StoryEvent("gone", deleted_ms, title=_QUEUE_DELETED))
             state = "gone"
             label = _QUEUE_DELETED
+        if last.scan.is_archive and not last.removal:
+            rows = ArchivedMessage.objects.filter(pk=int(last.index.records["origin"][last.row])).exclude(doubt="")
+            for code in rows.values_list("doubt", flat=True):
+                story[-1] = replace(story[-1], text=str(Doubt(code).label))
         copies = [KeptCopy(_COPY_KINDS[copy.reason], copy.expires_ms) for step in steps for copy in step.copies]
         undo_job_id = next((copy.job_id for copy in last.copies if copy.reason is Reason.UNDO), None)
         return SearchResult(
@@ -228,7 +233,8 @@ class Search:
         text = _GONE if removal.kind is RemovalKind.GONE else ""
         if removal.kind is RemovalKind.REPLAYED and found:
             text = self._get_headline(found.job)
-        return StoryEvent(removal.kind, removal.at_ms, removal.by_whom, text, removal.job_id)
+        title = "Edited and replayed" if found and found.spec.is_edited else ""
+        return StoryEvent(removal.kind, removal.at_ms, removal.by_whom, text, removal.job_id, title=title)
 
 
 def _get_message_url(step: Step) -> str:
@@ -241,15 +247,18 @@ def _get_message_url(step: Step) -> str:
 def _describe_arrival(step: Step, failure: str, before: str) -> Iterator[StoryEvent]:
     """Yield how a step began. `before` is the kind of the story's last event so far."""
     scan = step.scan
-    if not before and (sent := _describe_earlier_replay(step)):
+    sent = None if before else _describe_earlier_replay(step)
+    if sent and has_failed_again(step.replay_token):
         yield sent
     was_taken_over = step.job is not None and step.job.spec.undo_of is not None
     if not before or (before == RemovalKind.REPLAYED and not was_taken_over):
         url = get_failure_group_url(*scan.place, step.group_key, is_archive=scan.is_archive)
-        kind = "failed_again" if step.replay_token else "failed"
+        kind = "failed_again" if has_failed_again(step.replay_token) else "failed"
         yield StoryEvent(
             kind, step.failed_s * 1000 or None, text=failure, url="" if scan.kind == ScanKind.COPIES else url
         )
+    if sent and not has_failed_again(step.replay_token):
+        yield replace(sent, title="Moved here")
     if step.was_put_back and step.job and before != RemovalKind.PUT_BACK:
         yield StoryEvent(RemovalKind.PUT_BACK, step.stored_ms, step.job.job.by_whom, job_id=step.job.job.pk)
     elif scan.is_archive and before != RemovalKind.ARCHIVED:
@@ -262,10 +271,11 @@ def _describe_arrival(step: Step, failure: str, before: str) -> Iterator[StoryEv
 
 def _describe_earlier_replay(step: Step) -> StoryEvent | None:
     """The message names the replay that sent it, but no scan has the stay that this replay ended."""
-    if not step.replay_token.isalnum():
+    token = step.replay_token.removeprefix(MOVED)
+    if not token.isalnum():
         return None
     replays = Job.objects.filter(kind=REPLAY, broker_id=step.scan.broker_id, params__vhost=step.scan.vhost)
-    job = replays.filter(params__token=step.replay_token).first()
+    job = replays.filter(params__token=token).first()
     if job is None:
         return None
     raw = next(iter_messages(step.scan, step.index, [step.row])).raw
@@ -277,8 +287,15 @@ def _describe_earlier_replay(step: Step) -> StoryEvent | None:
 def _read_content(content: Content, query: str) -> _ShownText:
     summary = summarize_group(content)
     text = ": ".join(filter(None, (summary.name, summary.message))) if summary.exception else summary.message
-    preview = _build_preview(content.iter_body_fields(), query) or " ".join(format_body(content.body, 160)[0].split())
+    body = _build_preview(content.iter_body_fields(), query) or " ".join(format_body(content.body, 160)[0].split())
+    preview = " · ".join(filter(None, (summary.message_type, body)))
     return _ShownText(text or summary.name, _read_id(content), preview)
+
+
+def describe_message(content: Content) -> str:
+    """Return a message's ID, or else the start of its body."""
+    text = _read_content(content, "")
+    return text.message_id or text.preview
 
 
 def _read_fields(step: Step, query: str) -> _ShownText:
@@ -294,7 +311,8 @@ def _read_fields(step: Step, query: str) -> _ShownText:
 def _build_preview(body: Iterable[tuple[str, str]], query: str) -> str:
     """Return a few body fields, starting with those that match."""
     words = [word.decode() for word in split_words(query.casefold())]
-    fields = [f"{name[:60]} {value[:60]}" for name, value in islice(body, _COMPARED_FIELDS)]
+    pairs = ((name.strip("[]."), value) for name, value in islice(body, _COMPARED_FIELDS) if value != "null")
+    fields = [f"{name[:60]} {value[:60]}".lstrip() for name, value in pairs]
     fields.sort(key=lambda field: -sum(word in field.casefold() for word in words))
     return " · ".join(fields[:_PREVIEW_FIELDS])
 

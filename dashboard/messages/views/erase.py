@@ -10,6 +10,8 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
+from brokers.messages.content.reading import load_content_reader
+from brokers.messages.store.contents import load_contents, read_content
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent
@@ -19,6 +21,7 @@ from dashboard.messages.actions.damage import delete_damaged, preview_deleting_d
 from dashboard.messages.actions.erase import describe_erasure
 from dashboard.messages.actions.erase_message import LastCopiesError, MessageErasure
 from dashboard.messages.queries.scan_status import datetime_from_ms
+from dashboard.messages.queries.search import describe_message
 from dashboard.messages.queries.selected import read_param
 from dashboard.messages.views.selection_actions import render_action_error
 
@@ -55,7 +58,10 @@ def confirm_and_erase(
     except ConfirmationRequiredError as error:
         return render_confirmation_page(request, error, back_url)
     except LastCopiesError as error:
-        rows = [(row, datetime_from_ms(row.archived_ms)) for row in error.rows]
+        rows = [
+            (row, datetime_from_ms(row.archived_ms), describe_message(load_content_reader(row.queue).read(content)))
+            for row, content in ((row, read_content(row)) for row in load_contents(error.rows))
+        ]
         return render(request, "messages/last_copies.html", {"rows": rows, "back_url": back_url})
     except ActionRefusedError as error:
         return render_action_error(request, "Erase", str(error), back_url)

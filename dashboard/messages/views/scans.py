@@ -23,7 +23,7 @@ from brokers.core.text.queue_links import (
 from brokers.jobs.models import LIVE
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.followed.collected import is_collected
-from brokers.messages.index.actions import get_last_replay_ms
+from brokers.messages.index.actions import find_queue_deletion_ms, get_last_replay_ms
 from brokers.messages.index.index import load_summary
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.index.store import MAX_MESSAGES, get_scan_jobs, retry_if_rescanned
@@ -51,7 +51,7 @@ from dashboard.messages.queries.group_list import build_group_rows
 from dashboard.messages.queries.group_page import split_field_into_label_and_source
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
 from dashboard.messages.queries.scan_messages import get_allowed_actions, load_messages_for_display
-from dashboard.messages.queries.scan_status import ScanStatus, get_scan_progress, get_scan_status
+from dashboard.messages.queries.scan_status import ScanStatus, datetime_from_ms, get_scan_progress, get_scan_status
 from dashboard.messages.queries.selected import (
     describe_values,
     get_scan_messages_url,
@@ -127,6 +127,7 @@ def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: V
     }
     if status.scan is not None:
         context |= _build_groups_context(request, status.scan) | _find_changes_since_scan(queue, status)
+        context["deleted_at"] = datetime_from_ms(find_queue_deletion_ms(status.scan))
     elif status.progress is None:
         context |= {
             "plan": _fetch_peek_notice_for_scan(rights, broker, queue),

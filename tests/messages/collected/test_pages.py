@@ -120,7 +120,7 @@ def test_links_to_the_queue_lead_to_collected_messages(site: Site) -> None:
 
 def test_dialog_says_where_the_group_failed(site: Site) -> None:
     site.shop.take("dead")
-    site.shop.dead_letter([b"ORD-9"])
+    site.shop.dead_letter([b"ORD-9", b"ORD-8"])
     site.collect()
     assert "Failed in work" in site.open("broker_message_search", q="ORD-9").follow("Replay group…").text
 

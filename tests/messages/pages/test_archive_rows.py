@@ -59,7 +59,7 @@ def test_replaying_all_leaves_out_the_copies_of_sent_messages(here: Broker, vhos
         "2 messages No proof of delivery.",
         "1 message Deleted. Kept for undo.",
         f"2 messages Already sent. Kept for undo. View job {sent.pk}",
-        "2 messages Copied by the last peek",
+        "2 messages Copied by peeks",
     ):
         assert row in archive.text
     assert count_messages_by_queue(here.pk) == {(vhost, "dead"): 4}

@@ -1,7 +1,6 @@
 """Damaged segments, and the links between a message's attempts."""
 
 import json
-import re
 
 import pika
 import pytest
@@ -192,7 +191,7 @@ def erase(admin, query):
 
 def confirm_erasure(dialog):
     if "Erase the last copy?" in dialog.text:
-        dialog = dialog.submit_query("Continue", last_copy=re.findall(r"last copy of message (\d+)", dialog.text))
+        dialog = dialog.submit_query("Continue", last_copy=list(ArchivedMessage.objects.values_list("pk", flat=True)))
     return dialog.press("Erase all copies").text
 
 

@@ -4,19 +4,22 @@ import pytest
 from django.urls import reverse
 
 from brokers.core import clock
+from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.models import Job
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.index import actions, draft, index, update, upkeep
+from brokers.messages.index.index import load_index
 from brokers.messages.index.selection import Selection, select_messages
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.jobs.erase.job_copies import erase_copies
 from brokers.messages.jobs.peek import job as peek_job
 from brokers.messages.jobs.peek import sources
-from brokers.messages.ledger.spec import DeleteSpec, PutBackInArchiveSpec, PutBackSpec
+from brokers.messages.ledger.spec import DeleteSpec, PutBackInArchiveSpec, PutBackSpec, Target
 from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.store.space import measure_archive_space
 from brokers.registry.models import BrokerObject
+from brokers.registry.slots import save_object_details_and_deletions
 from brokers.topology.stored import refresh_stored_topology
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.messages.replays.dialogs import Dialog
@@ -133,7 +136,8 @@ def test_erasing_names_the_last_copy_of_a_waiting_message(here, vhost, admin):
     assert tell_story(admin, "planted1") == ("archived", ["failed", "archived sam", "deleted", "put_back"])
 
     dialog = open_search(admin, "planted1").follow("Erase…")
-    assert "still waits for a replay" in dialog.text
+    assert "still waiting for a replay" in dialog.text
+    assert "last copy of customer planted1 from dead" in dialog.text
     dialog.submit_query("Continue").press("Erase copies")
     assert measure_archive_space().messages == 3
 
@@ -194,15 +198,30 @@ def test_each_message_has_the_time_of_its_own_batch(here, vhost, admin):
     assert len(set(times)) == LedgerBatch.objects.count() > 1
 
 
-def test_message_of_a_deleted_queue_is_gone_and_can_be_erased(here, vhost, admin):
+@pytest.mark.parametrize("is_declared_again", [False, True])
+def test_message_of_a_deleted_queue_is_gone_and_can_be_erased(here, vhost, admin, is_declared_again):
     scan_queue(here, vhost)
-    BrokerObject.objects.filter(name="dead").update(gone_ms=clock.now_ms())
+    slot = BrokerObject.objects.get(name="dead").slot
+    for gone_ms in (clock.now_ms(), None)[: 1 + is_declared_again]:
+        save_object_details_and_deletions(here, "queue", {}, {slot: gone_ms})
+    assert "This queue was deleted" in Page.open(admin, build_dead_letters_url(here.pk, vhost, "dead")).text
     page = open_search(admin, "planted1")
     assert "Queue deleted" in page.text
     assert not {"Replay…", "Replay group…"} & set(page.links)
-    page.follow("Erase…").press("Erase all copies")
+    assert "Erased 1 copy" in page.follow("Erase…").press("Erase all copies").text
+    assert "2 messages Copied by peeks" in Page.open(admin, "/archive").text
     tables = read_all_tables()
     assert (b"planted1" in tables, b"planted2" in tables) == (False, True)
+
+
+def test_parked_message_has_not_failed_again(here, vhost, shop, admin):
+    shop.channel.queue_declare("parking")
+    replay(here, vhost, target=Target("queue", queue="parking"), first=1)
+    scan = scan_queue(here, vhost, "parking")
+    assert scan.groups.get().came_back == 0
+    assert not load_index(scan).repeated_failures_mask.any()
+    [parked] = [one for one in search(admin, "planted0")["items"] if one["queue"] == "parking"]
+    assert [event["kind"] for event in parked["story"]] == ["failed", "replayed"]
 
 
 def test_peeked_messages_are_not_in_the_archive(here, vhost, shop):

@@ -126,9 +126,12 @@ class MessageCopies:
         self._queues = self._list_idle_queues()
         # The segment ID and slot of each undo copy.
         self.undo_copies = {job: slots for job in self._jobs if (slots := self._find_undo_copies(job))}
+        # A peek keeps a message after it has left its queue.
+        peeks = (_match(scan, self._digests) for scan in scans if scan.is_peek)
+        self.peeked_counts = {one.scan.queue: int((one.mask & one.index.unerased_mask).sum()) for one in peeks}
         self.edits = get_edit_segments([job.pk for job in self._jobs])
         stored = self._get_rows(self._digests).filter(place__in=WITH_CONTENT).values_list("pk", flat=True)
-        # The store has the only copy of these, and they still wait for a replay.
+        # The store has the only copy of these, and they are still waiting for a replay.
         self.archived = ArchivedMessage.objects.filter(pk__in=list(stored))
         if len(load_contents(self.archived.all(), skips_damaged=True)) < len(stored):
             raise ReplayError("A copy of this message is damaged. Delete the damaged messages under Problems first.")
@@ -172,9 +175,13 @@ class MessageCopies:
         """Return the queues that the message has been in. Raises ReplayError if it is still queued, or in use."""
         queues = {job.params["queue"] for job in self._jobs}
         for one in (_match(scan, self._digests) for scan in self._scans):
-            is_queued = one.scan.is_peek and (one.mask & one.index.remaining_mask).any()
-            if is_queued and not find_queue_deletion_ms(one.scan):
-                raise ReplayError(f"The message is still in {one.scan.queue}. Delete it there, and then erase it.")
+            # A job can have put the message back since its queue was deleted.
+            is_later = one.index.records["stored_ms"] > (find_queue_deletion_ms(one.scan) or 0)
+            if one.scan.is_peek and (one.mask & one.index.remaining_mask & is_later).any():
+                raise ReplayError(
+                    f"This message or an identical one is still in {one.scan.queue}. Delete it there, and then erase "
+                    "it. If it has left that queue, peek again."
+                )
             if one.mask.any():
                 queues.add(one.scan.queue)
         if job := self._replays.filter(state__in=LIVE, params__queue__in=queues).first():

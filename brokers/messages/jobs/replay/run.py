@@ -226,7 +226,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
         return f"{detail}, or may be among the archived copies."
     if spec.from_archive:
         return f"{detail}, or {'was' if missing == 1 else 'were'} handled by another job."
-    return f"{detail}."
+    return f"{detail}. Peek again to see what is there now."
 
 
 def _describe_messages_that_cannot_be_resent(running: RunningJob, one_pass: ReplayAttempt) -> str:
