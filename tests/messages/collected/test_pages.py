@@ -122,7 +122,7 @@ def test_dialog_says_where_the_group_failed(site: Site) -> None:
     site.shop.take("dead")
     site.shop.dead_letter([b"ORD-9", b"ORD-8"])
     site.collect()
-    assert "Failed in work" in site.open("broker_message_search", q="ORD-9").follow("Replay group…").text
+    assert "Rejected in work" in site.open("broker_message_search", q="ORD-9").follow("Replay group…").text
 
 
 def test_viewer_sees_only_the_count(site: Site) -> None:
