@@ -6,6 +6,8 @@ from dataclasses import replace
 import pika
 import pytest
 
+from brokers.jobs.models import Job
+from brokers.messages.ledger import ledger
 from brokers.messages.ledger.spec import Target
 from brokers.messages.store.safety_copies import get_safety_copies
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
@@ -50,7 +52,8 @@ def test_messages_equal_to_an_earlier_job_arrive_once_and_leave_few_copies(tmp_p
             counts = wait_for_job(job, lambda found: not found.is_live, 300).counts
     delivered = Counter(Shop(cluster, shop.vhost, kind).bodies("work"))
     print(counts, len(delivered))  # noqa: T201 - the release log records the result
-    assert set(delivered.values()) == {1}
+    repeated = [line for line in ledger.iter_logged_messages(job.pk) if delivered[line.entry.message_id] > 1]
+    assert set(delivered.values()) == {1}, f"{repeated} {Job.objects.get(pk=job.pk).progress}"
     # A message that was on its way when its node stopped waits for the user's decision.
     assert len(BODIES) - len(delivered) <= counts["in_doubt"] <= 6
     assert get_safety_copies().count() <= 30

@@ -271,7 +271,7 @@ def test_messages_put_back_in_the_archive_are_not_failures(incident, no_peeks):
     incident.shop.channel.basic_publish("", "dead", b"no headers")
     expire_numbers(incident.shop, 4)
     incident.start_collecting()
-    deletion = incident.replay(kind=DeleteSpec, first=1, keeps_undo=True)
+    deletion = replay(incident.row, incident.vhost, kind=DeleteSpec, from_archive=True, first=1, keeps_undo=True)
     AutoScanRule.objects.all().delete()
     job = incident.replay()
     assert run_job_inline(start_undo_put_back(get_startup_actor(), deletion)).counts["put_back"] == 1

@@ -94,7 +94,7 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
 
     shop.channel.basic_get("dead", auto_ack=True)
     assert Dialog(admin, url(scan, "replay", 0)).submit(do="start").status == 302
-    assert run_job().detail.startswith("44 sent. 1 selected message was no longer in the queue. Warren kept 44 ")
+    assert run_job().detail.startswith("44 sent. 1 selected message was no longer in the queue. Peek again")
     assert delete.submit().submit(typed="dead", do="start").status == 302
     assert run_job().detail == "20 deleted."
     assert "View failure group" in admin.get(f"/replays/{Job.objects.latest('pk').pk}").text
