@@ -24,7 +24,7 @@ _FAILURE_SIGNALS = {
     "queue_scanned": "brokers.messages.index.signals",
     "archive_scanned": "brokers.messages.index.signals",
     "failures_collected": "brokers.messages.index.signals",
-    "replay_checked": "brokers.messages.sending.watch.signals",
+    "replay_checked": "brokers.messages.signals",
 }
 
 

@@ -47,11 +47,11 @@ def run(options: argparse.Namespace) -> None:
 def _store_traffic(traffic: Traffic):
     from django.core.management import call_command
 
-    from brokers.metrics.series.generated import write_synthetic_history
     from brokers.metrics.series.levels import Level
     from brokers.metrics.series.metrics import Kind
     from brokers.registry import slots
     from brokers.registry.models import Broker
+    from tests.support.synthetic_history import write_synthetic_history
 
     call_command("migrate", verbosity=0)
     broker = Broker.objects.create(name="simulated", management_url="http://127.0.0.1:9")

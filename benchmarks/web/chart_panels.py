@@ -49,11 +49,11 @@ def run(options: argparse.Namespace) -> None:
 
 def store_week(queues: SyntheticQueues) -> int:
     """Store rollups for a week and every poll of the last 87 minutes. Return the broker's ID."""
-    from brokers.metrics.series.generated import write_synthetic_history
     from brokers.metrics.series.store import save_snapshot
     from brokers.metrics.series.upkeep import maintain_history
     from brokers.registry.slots import ObjectName, assign_object_ids
     from tests.support.builders import make_broker
+    from tests.support.synthetic_history import write_synthetic_history
 
     broker = make_broker("large")
     start_ms, polled_ms = NOW_MS // DAY_MS * DAY_MS - 7 * DAY_MS, NOW_MS // HOUR_MS * HOUR_MS - HOUR_MS

@@ -14,7 +14,7 @@ from brokers.messages.index.changes import mark_changed, on_store_changed, on_to
 from brokers.messages.index.store import SCAN
 from brokers.messages.ledger.spec import REPLAY, ArchiveSpec, parse_replay_spec
 from brokers.messages.models import Scan, ScanKind
-from brokers.messages.store.signals import messages_stored, store_changed
+from brokers.messages.signals import messages_stored, store_changed
 from brokers.messages.store.undo_copies import get_undo_segments
 from brokers.topology.models import StoredTopology
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from brokers.messages.index.store import delete_scans
 from brokers.messages.models import ArchivedMessage, Reason, Scan, ScanKind
-from brokers.messages.store.signals import store_changed
+from brokers.messages.signals import store_changed
 from brokers.messages.store.storage import get_stored_messages
 
 

@@ -36,6 +36,10 @@ def build_dead_letters_url(broker_id: int, vhost: str, name: str) -> str:
     return f"{reverse('pages:dead_letter_queue', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
 
 
+def get_archive_url(broker_id: int, vhost: str, name: str) -> str:
+    return f"{reverse('pages:broker_archive', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
+
+
 def build_replay_form_url(broker_id: int, vhost: str, name: str) -> str:
     return f"{reverse('pages:replay_selection', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
 

@@ -36,11 +36,9 @@ class QueueGroup:
 
     state: ConsumerState | None
     vhost: str
-    vhost_slot: int
     queues: int
     messages: float
     largest: str
-    largest_messages: float
     seen: ConsumerStateMetrics = field(default_factory=ConsumerStateMetrics)
     has_standbys: bool = False
     full: LengthLimit | None = None
@@ -150,11 +148,9 @@ def build_queue_group(
     return QueueGroup(
         state=state if state is not None or np.isnan(named) else ConsumerState(int(named)),
         vhost=vhost,
-        vhost_slot=next((entry.slot for entry in snapshot.table(Kind.VHOST).objects if entry.name == vhost), -1),
         queues=len(rows),
         messages=float(depths.sum()),
         largest=table.objects[largest].name,
-        largest_messages=float(depths[order[0]]),
         seen=signs,
         has_standbys=detail.has_single_active_consumer,
         full=find_reached_length_limit(

@@ -28,7 +28,7 @@ _UNREADABLE: Final = "Some archived messages were encrypted with a key that is n
 
 
 class ArchivedMessages:
-    """The `MirrorSource` of an archive. A message's origin is its ID."""
+    """The messages that an archive's scan should have. A message's origin is its ID."""
 
     def __init__(self, scan: Scan) -> None:
         self._scan = scan
@@ -39,6 +39,7 @@ class ArchivedMessages:
         return _DAMAGED if _get_damaged_segments(self._scan).exists() else ""
 
     def compare(self, update: Update) -> list[int]:
+        """Mark the messages that have left. Return the origins that the blocks lack, in ascending order."""
         lacking: list[int] = []
         stored = self._get_readable_messages()
         after_id = 0

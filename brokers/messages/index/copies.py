@@ -48,7 +48,7 @@ def list_origins(segment_id: int) -> list[int]:
 
 
 class Copies:
-    """The `MirrorSource` of a queue's copies. A copy that leaves the store is forgotten at once."""
+    """The messages that the scan of a queue's copies should have. A copy that leaves the store is forgotten at once."""
 
     def __init__(self, scan: Scan) -> None:
         self._scan = scan

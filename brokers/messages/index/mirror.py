@@ -1,8 +1,7 @@
 """Updates the scan of a queue's archive or copies, at a cost that depends on the changes and not on its size."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
-from typing import Protocol
+from collections.abc import Collection
 
 from django.db.models import Max
 
@@ -22,22 +21,6 @@ from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.store.group_keys import save_group_keys
 
 
-class MirrorSource(Protocol):
-    """The stored messages that a scan should have."""
-
-    def find_limit_reason(self) -> str:
-        """Return why some messages can't be indexed, or an empty string."""
-
-    def compare(self, update: Update) -> list[int]:
-        """Mark the messages that have left. Return the origins that the blocks lack, in ascending order."""
-
-    def list_newer(self, last_origin: int, limit: int) -> list[int]:
-        """Return the next origins, in ascending order."""
-
-    def iter_messages(self, origins: Sequence[int]) -> Iterator[LoadedMessage]:
-        """Yield the messages that are still there."""
-
-
 def run_mirror_step(scan: Scan, erased: Collection[bytes] = ()) -> bool:
     """Bring a scan closer to its messages, and return whether nothing is left to do. `scan` is updated in place.
 
@@ -46,7 +29,7 @@ def run_mirror_step(scan: Scan, erased: Collection[bytes] = ()) -> bool:
     if scan.is_archive and scan.version and scan.unverified_change and has_outdated_sources(scan):
         Update(scan).mark_outdated()
     update = Update(scan)
-    source: MirrorSource = ArchivedMessages(scan) if scan.is_archive else Copies(scan)
+    source = ArchivedMessages(scan) if scan.is_archive else Copies(scan)
     arrivals = _Arrivals(update)
     unverified = scan.unverified_change
     lacking = source.compare(update) if unverified else []

@@ -15,10 +15,10 @@ from brokers.messages.ledger.ledger import LoggedMessage, MessageOutcome
 from brokers.messages.ledger.replay_job import get_exclusive_jobs
 from brokers.messages.ledger.spec import REPLAY
 from brokers.messages.models import ArchivedMessage, Place, Reason
+from brokers.messages.signals import store_changed
 from brokers.messages.store import safety_copies
 from brokers.messages.store.contents import read_content
 from brokers.messages.store.notes import Doubt
-from brokers.messages.store.signals import store_changed
 
 # A ledger line's new outcome once its message is archived, in order of matching priority.
 _BECOMES = {

@@ -11,8 +11,8 @@ from brokers.core import clock
 from brokers.core.large_tables import match_ids
 from brokers.messages.errors import MessageGoneError
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, Place, Reason
+from brokers.messages.signals import store_changed
 from brokers.messages.store import segments
-from brokers.messages.store.signals import store_changed
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 # A row outlives its content, so that Warren recognizes the message if a broker's crash brings it back.

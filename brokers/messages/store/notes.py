@@ -37,11 +37,6 @@ class ArchiveNote:
         return f"{self.reason} {self.doubt.label}".strip()
 
 
-def get_duplicate_warning(row: ArchivedMessage) -> str:
-    """Return why the message may already have been sent, or an empty string."""
-    return str(Doubt(row.doubt).label)
-
-
 def count_restored_messages(messages: QuerySet[ArchivedMessage]) -> int:
     """Count the messages that came from a backup, and may have been sent since it was created."""
     return messages.filter(doubt=Doubt.RESTORED).count()

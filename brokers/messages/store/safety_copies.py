@@ -14,10 +14,10 @@ from brokers.core import clock
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import Job
 from brokers.messages.models import ArchivedMessage, Place, Reason
+from brokers.messages.signals import store_changed
 from brokers.messages.store.contents import erase_messages
 from brokers.messages.store.durable_commits import durable_commits
 from brokers.messages.store.notes import ArchiveNote, Doubt
-from brokers.messages.store.signals import store_changed
 from brokers.messages.store.storage import insert_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker

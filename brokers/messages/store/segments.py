@@ -20,8 +20,8 @@ from brokers.messages.batching import split_into_batches
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import ArchiveUnreadableError, SegmentDamagedError
 from brokers.messages.models import ArchiveKey, ArchiveSegment, Reason
+from brokers.messages.signals import store_changed
 from brokers.messages.store.durable_commits import require_postgresql_flush
-from brokers.messages.store.signals import store_changed
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 

@@ -14,12 +14,12 @@ from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import ContentReader, load_queue_reader
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place, Reason
+from brokers.messages.signals import messages_stored, store_changed
 from brokers.messages.store import segments
 from brokers.messages.store.contents import load_contents
 from brokers.messages.store.durable_commits import durable_commits
 from brokers.messages.store.group_keys import compute_initial_group_keys
 from brokers.messages.store.notes import ArchiveNote
-from brokers.messages.store.signals import messages_stored, store_changed
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties

@@ -252,10 +252,11 @@ def failed_messages(
         lines.append(f"Moved from the queue to Warren's archive, at their delivery limit: {scan.peek.archived}.")
     if archived := archiving.get_archived_messages(row, vhost, queue).count():
         lines.append(f"Messages of this queue in Warren's archive: {archived}. They can be replayed from there.")
-    for group in scan.groups[:_CAUSES]:
-        example = examples.get(group.sample)
+    for stats in scan.groups[:_CAUSES]:
+        group = stats.group
+        example = examples.get(stats.sample)
         body = example.json[:_LONGEST_BODY].decode(errors="replace") if example else ""
-        lines.append(f"- {group.count} × {group.title}. {group.detail} Group {group.key}. An example: {body}")
+        lines.append(f"- {stats.count} × {group.title}. {group.detail} Group {group.key}. An example: {body}")
     return mark_as_untrusted([*lines, link])
 
 

@@ -9,7 +9,7 @@ from typing import Final
 from urllib.parse import urlencode
 
 from brokers.core import clock
-from brokers.core.text.queue_links import build_dead_letters_url, build_place_query
+from brokers.core.text.queue_links import build_dead_letters_url, build_place_query, get_archive_url
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.index.actions import get_last_replay_ms
 from brokers.messages.index.store import count_remaining_messages, get_scan_jobs
@@ -24,7 +24,6 @@ from dashboard.common.queues.queue_line import QueueRowData
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery, Show
 from dashboard.messages.lists.transfers import STATISTICS_DELAY_MS, Transfer, load_transfers
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.scan_status import ScanProgress, datetime_from_ms, get_scan_progress
 from dashboard.messages.queries.visible_scans import VisibleScans
 

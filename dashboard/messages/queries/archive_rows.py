@@ -11,7 +11,7 @@ from django.db.models.functions import Coalesce
 from django.urls import reverse
 
 from brokers.core import clock
-from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.core.text.queue_links import build_dead_letters_url, get_archive_url
 from brokers.jobs.models import Job
 from brokers.messages.index.store import get_usable_scans
 from brokers.messages.ledger.spec import DeleteSpec, parse_replay_spec
@@ -23,7 +23,6 @@ from brokers.messages.store.space import load_settings
 from brokers.messages.store.storage import get_stored_messages
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.scan_status import datetime_from_ms
 
 _DAMAGED: Final = "Damaged. Restore a backup, or delete the messages under Problems."

@@ -11,7 +11,12 @@ from django.urls import reverse
 from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.core.text import formats
-from brokers.core.text.queue_links import build_dead_letters_url, build_place_query, get_failure_group_url
+from brokers.core.text.queue_links import (
+    build_dead_letters_url,
+    build_place_query,
+    get_archive_url,
+    get_failure_group_url,
+)
 from brokers.messages.index.index import load_summary
 from brokers.messages.index.selection import SelectedMessages, Selection, select_messages
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan, retry_if_rescanned
@@ -22,7 +27,6 @@ from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.core.ids import parse_whole_number
-from dashboard.messages.queries.archive import get_archive_url
 
 MAX_SEARCH: Final = 1000
 _LISTED: Final = 4

@@ -11,7 +11,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.core.text.queue_links import build_dead_letters_url, get_archive_url
 from brokers.jobs.services import JobError
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.index.store import ScanUnavailableError
@@ -40,7 +40,6 @@ from dashboard.messages.actions.put_back import start_put_back
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import JobRequest, build_reference, check_source_and_target
 from dashboard.messages.actions.replays import start_audited_replay
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.archive_rows import ArchiveListing
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param

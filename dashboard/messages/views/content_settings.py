@@ -56,13 +56,13 @@ def build_masking_context(form: MaskingTestForm) -> dict[str, Any]:
 @_get_or_post
 @require_global_admin
 def add_masking_rule(request: HttpRequest) -> HttpResponse:
-    form = MaskingRuleForm(_get_post_data(request))
-    if _run_action_if_form_is_valid(
-        form, lambda: acting.add_masking_rule(get_request_actor(request), **form.cleaned_data)
-    ):
-        messages.success(request, "Added the masking rule.")
-        return redirect(_build_settings_url("masking"))
-    return _render_form(request, "messages/content/add_masking_rule.html", form)
+    def add_rule(form: MaskingRuleForm) -> str:
+        acting.add_masking_rule(get_request_actor(request), **form.cleaned_data)
+        return "Added the masking rule."
+
+    return _handle_form(
+        request, MaskingRuleForm(_get_post_data(request)), "messages/content/add_masking_rule.html", add_rule, "masking"
+    )
 
 
 @require_POST
@@ -102,12 +102,12 @@ def build_decoding_context() -> dict[str, Any]:
 def upload_schema(request: HttpRequest) -> HttpResponse:
     """Add or replace a schema."""
     form = SchemaForm(_get_post_data(request), request.FILES or None, initial={"name": request.GET.get("name", "")})
-    if _run_action_if_form_is_valid(
-        form, lambda: acting.save_schema(get_request_actor(request), form.schema_name, form.cleaned_data["files"])
-    ):
-        messages.success(request, f"Saved the schema “{form.schema_name}”.")
-        return redirect(_build_settings_url("decoding"))
-    return _render_form(request, "messages/content/upload_schema.html", form)
+
+    def save(form: SchemaForm) -> str:
+        acting.save_schema(get_request_actor(request), form.schema_name, form.cleaned_data["files"])
+        return f"Saved the schema “{form.schema_name}”."
+
+    return _handle_form(request, form, "messages/content/upload_schema.html", save)
 
 
 @_get_or_post
@@ -127,16 +127,14 @@ def delete_schema(request: HttpRequest, schema_id: int) -> HttpResponse:
 @_get_or_post
 @require_global_admin
 def add_decoding_rule(request: HttpRequest) -> HttpResponse:
-    form = DecodingRuleForm(_get_post_data(request))
-
-    def add_rule() -> None:
+    def add_rule(form: DecodingRuleForm) -> str:
         values = form.cleaned_data
         acting.add_decoding_rule(get_request_actor(request), values["match"], values["pattern"], *values["decoder"])
+        return "Added the decoding rule."
 
-    if _run_action_if_form_is_valid(form, add_rule):
-        messages.success(request, "Added the decoding rule.")
-        return redirect(_build_settings_url("decoding"))
-    return _render_form(request, "messages/content/add_decoding_rule.html", form)
+    return _handle_form(
+        request, DecodingRuleForm(_get_post_data(request)), "messages/content/add_decoding_rule.html", add_rule
+    )
 
 
 @_get_or_post
@@ -158,16 +156,18 @@ def delete_decoding_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
 def edit_failure_mapping(request: HttpRequest, mapping_id: int | None = None) -> HttpResponse:
     """Add a failure mapping, or change the one with `mapping_id`."""
     initial = {} if mapping_id is None else model_to_dict(get_object_or_404(FailureMapping, pk=mapping_id))
-    form = FailureMappingForm(_get_post_data(request), initial=initial)
 
-    def save_mapping() -> None:
+    def save(form: FailureMappingForm) -> str:
         paths = FieldPaths(*(form.cleaned_data[name] for name in FieldPaths._fields))
         acting.save_failure_mapping(get_request_actor(request), form.cleaned_data["pattern"], paths, mapping_id)
+        return "Saved the failure mapping."
 
-    if _run_action_if_form_is_valid(form, save_mapping):
-        messages.success(request, "Saved the failure mapping.")
-        return redirect(_build_settings_url("decoding"))
-    return _render_form(request, "messages/content/failure_mapping.html", form)
+    return _handle_form(
+        request,
+        FailureMappingForm(_get_post_data(request), initial=initial),
+        "messages/content/failure_mapping.html",
+        save,
+    )
 
 
 @_get_or_post
@@ -188,13 +188,12 @@ def delete_failure_mapping(request: HttpRequest, mapping_id: int) -> HttpRespons
 @require_global_admin
 def edit_trace_link(request: HttpRequest) -> HttpResponse:
     form = TraceLinkForm(_get_post_data(request), initial={"url_template": load_trace_url_template()})
-    if _run_action_if_form_is_valid(
-        form, lambda: acting.save_trace_link(get_request_actor(request), **form.cleaned_data)
-    ):
-        verb = "Saved" if form.cleaned_data["url_template"] else "Removed"
-        messages.success(request, f"{verb} the trace link.")
-        return redirect(_build_settings_url("decoding"))
-    return _render_form(request, "messages/content/trace_link.html", form)
+
+    def save(form: TraceLinkForm) -> str:
+        acting.save_trace_link(get_request_actor(request), **form.cleaned_data)
+        return f"{'Saved' if form.cleaned_data['url_template'] else 'Removed'} the trace link."
+
+    return _handle_form(request, form, "messages/content/trace_link.html", save)
 
 
 def _build_settings_url(anchor: str) -> str:
@@ -205,17 +204,16 @@ def _get_post_data(request: HttpRequest) -> Any:
     return request.POST if request.method == "POST" else None
 
 
-def _run_action_if_form_is_valid(form: Form, action: Callable[[], object]) -> bool:
-    """Run the action if the form is valid, and return whether it succeeded."""
+def _handle_form[F: Form](
+    request: HttpRequest, form: F, template: str, save: Callable[[F], str], anchor: str = "decoding"
+) -> HttpResponse:
+    """`save` returns the message for the user."""
     if form.is_valid():
         try:
-            action()
+            messages.success(request, save(form))
+            return redirect(_build_settings_url(anchor))
         except acting.InvalidFieldError as error:
             form.add_errors({error.field: str(error)})
-    return form.is_valid()
-
-
-def _render_form(request: HttpRequest, template: str, form: Form) -> HttpResponse:
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.is_bound else HTTPStatus.OK
     return render(request, template, {"form": form}, status=status)
 

@@ -12,7 +12,7 @@ from django.views.decorators.http import require_http_methods
 from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.text import formats
-from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.core.text.queue_links import build_dead_letters_url, get_archive_url
 from brokers.jobs.services import JobError
 from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.index.segments import find_message
@@ -47,7 +47,6 @@ from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.saved_header_edits import load_header_edits
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.forms.edit_message import EditMessageForm
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.selected import find_selected_messages, read_param

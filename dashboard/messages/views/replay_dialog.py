@@ -12,7 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
 from brokers.core import clock
-from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url
+from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url, get_archive_url
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.services import JobError
 from brokers.messages.index.store import MAX_MESSAGES, ScanUnavailableError
@@ -37,7 +37,6 @@ from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import InvalidReplayError, JobRequest, build_request
 from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
 from dashboard.messages.forms.replay import ReplayForm, parse_target_vhost
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.collected import replays_from_archive
 from dashboard.messages.queries.group_titles import find_group_title
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice

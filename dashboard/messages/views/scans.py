@@ -18,6 +18,7 @@ from brokers.core.text.queue_links import (
     build_dead_letters_url,
     build_place_query,
     build_queue_url,
+    get_archive_url,
     get_failure_group_url,
 )
 from brokers.jobs.models import LIVE
@@ -44,7 +45,6 @@ from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import scans as acting
 from dashboard.messages.lists.transfers import STATISTICS_DELAY_MS
 from dashboard.messages.lists.unscanned_queues import measure_coverage
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.breakdown import build_breakdown
 from dashboard.messages.queries.collected import count_collected, means_collected_messages
 from dashboard.messages.queries.group_list import build_group_rows

@@ -17,6 +17,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters
+from brokers.core.text.queue_links import get_archive_url
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
 from brokers.messages.content.reading import load_content_reader, load_queue_reader
@@ -43,7 +44,6 @@ from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.collected import count_collected
 from dashboard.messages.queries.messages_page import SHOWN, MessagesPage, build_peek_page
 from dashboard.messages.queries.peek_callout import (

@@ -1,12 +1,13 @@
 """Tests for scans, which group a queue's messages by failure cause and requeue them all."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.reading.peek import filtering as scanning
 from brokers.messages.reading.peek.filtering import (
     MOST_GROUPS,
-    FailureGroupCounter,
     PeekFilter,
     group_peeked_messages,
     peek_and_group_messages,
@@ -44,30 +45,20 @@ def build_rejected_properties(error: str, time_s: int = 1_790_000_000, queue: st
     return encode_properties(Properties(headers=headers, delivery_mode=2))
 
 
-def add(tally: FailureGroupCounter, position: int, properties: bytes, body: bytes) -> None:
-    tally.add(position, ContentReader().read(RawMessage(b"", b"", properties, body)))
+def group_messages(*properties: bytes):
+    messages = [PeekedMessage(at, RawMessage(b"", b"", one, b"{}")) for at, one in enumerate(properties, 1)]
+    return group_peeked_messages(SimpleNamespace(messages=messages), PeekFilter(), ContentReader())
 
 
 def test_messages_with_the_same_cause_form_one_group() -> None:
-    tally = FailureGroupCounter()
-    for number in range(30):
-        add(
-            tally,
-            number + 1,
-            build_rejected_properties(f"ProviderTimeout: no answer for order {number}", 1000 + number),
-            b"{}",
-        )
-    add(tally, 31, build_rejected_properties("CardRefused: the card is not valid", 1100), b"{}")
-    largest, other = tally.list_groups()
-    assert (largest.count, largest.sample) == (30, 1)
-    assert (other.count, other.sample) == (1, 31)
+    timeouts = [build_rejected_properties(f"Timeout: no answer for order {at}", 1000 + at) for at in range(30)]
+    found = group_messages(*timeouts, build_rejected_properties("CardRefused: the card is not valid", 1100))
+    assert [(one.count, one.sample) for one in found.groups] == [(30, 1), (1, 31)]
 
 
 def test_number_of_groups_is_limited() -> None:
-    tally = FailureGroupCounter()
-    for number in range(MOST_GROUPS + 7):
-        add(tally, 1, build_rejected_properties("Gone", queue=f"queue-{number}"), b"")
-    assert (len(tally.list_groups()), tally.ungrouped) == (MOST_GROUPS, 7)
+    found = group_messages(*(build_rejected_properties("Gone", queue=f"queue-{at}") for at in range(MOST_GROUPS + 7)))
+    assert (len(found.groups), found.matching) == (MOST_GROUPS, MOST_GROUPS + 7)
 
 
 @pytest.mark.django_db
@@ -95,7 +86,7 @@ def test_scan_leaves_messages_in_the_queue(broker: TestBroker, vhost: str) -> No
     (group,) = found.groups
     assert (group.count, found.peek.count, len(found.messages)) == (300, 300, 20)
     assert [one.raw.body for one in peek_queue(here, vhost, "dlq", 1000).messages] == bodies
-    assert group.key == compute_group((first := _delivery(found.messages[0])).properties, first.body).key
+    assert group.group.key == compute_group((first := _delivery(found.messages[0])).properties, first.body).key
     # Filter by text and request the second page.
     found = peek_and_group_messages(here, vhost, "dlq", 1000, which=PeekFilter("29", skip=3, keep=5))
     assert (found.peek.count, found.matching, found.groups[0].count) == (300, 13, 13)

@@ -23,8 +23,8 @@ from brokers.messages.jobs.preview.target_warnings import (
     extrapolate_counts,
 )
 from brokers.messages.jobs.replay.replay_pass import require_no_resource_alarm
-from brokers.messages.jobs.sources.archive_source import row_to_delivery
 from brokers.messages.jobs.sources.queue_source import describe_replay_refusal
+from brokers.messages.jobs.sources.stored_source import build_delivery
 from brokers.messages.jobs.sources.undo_source import iter_source_messages
 from brokers.messages.ledger.redeliveries import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
 from brokers.messages.ledger.spec import MessageSelection, Spec
@@ -54,8 +54,9 @@ from brokers.messages.sending.preparing.selection_filter import ReplayFilter
 from brokers.messages.sending.routing.destination import Destination
 from brokers.messages.sending.routing.exchanges import TargetExchanges
 from brokers.messages.sending.routing.origin import load_source_finder
+from brokers.messages.store.contents import read_content
 from brokers.messages.store.damage import get_damaged_segments
-from brokers.messages.store.notes import get_duplicate_warning
+from brokers.messages.store.notes import Doubt
 from brokers.messages.store.storage import iter_loaded_messages
 from brokers.messages.store.undo_copies import count_damaged_copies
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -170,7 +171,8 @@ def forecast_replay_of_stored_messages(spec: Spec, source: Broker, target: Broke
         if spec.undo_of is None:
             rows = get_archived_messages(source, spec.vhost, spec.queue)
             for row in iter_loaded_messages(rows.values_list("pk", flat=True)[:most]):
-                forecast.add_message(row_to_delivery(row), get_duplicate_warning(row))
+                message = build_delivery(read_content(row), redelivered=row.redelivered)
+                forecast.add_message(message, str(Doubt(row.doubt).label))
             damaged = rows.filter(segment__in=get_damaged_segments()).count()
         else:
             for copy in islice(iter_source_messages(spec.undo_of), most):

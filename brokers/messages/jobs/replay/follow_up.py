@@ -22,7 +22,7 @@ from brokers.messages.sending.watch.crash_loss import detect_possible_loss
 from brokers.messages.sending.watch.failures import MAX_DEPTH, is_harmless_to_read
 from brokers.messages.sending.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.sending.watch.results import save_watch
-from brokers.messages.sending.watch.signals import replay_checked
+from brokers.messages.signals import replay_checked
 from brokers.rabbitmq.errors import BrokerError
 
 logger = logging.getLogger(__name__)

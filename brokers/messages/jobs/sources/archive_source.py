@@ -16,7 +16,6 @@ from brokers.messages.sending.batch import ReplayMessage, SourceMessage
 from brokers.messages.store import segments, storage
 from brokers.messages.store.contents import erase_batch, load_contents, read_content
 from brokers.messages.store.notes import Doubt
-from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 _BATCH = 500
@@ -139,7 +138,3 @@ class ArchiveSource(StoredSource):
 
 def _get_rows(ids: Sequence[int]) -> QuerySet[ArchivedMessage]:
     return ArchivedMessage.objects.filter(match_ids(ids))
-
-
-def row_to_delivery(row: ArchivedMessage) -> Delivery:
-    return build_delivery(read_content(row), redelivered=row.redelivered)

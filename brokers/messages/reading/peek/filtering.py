@@ -17,39 +17,28 @@ from brokers.messages.reading.peek.report import PeekedMessage, PeekReport
 from brokers.messages.reading.peek.streams import Start
 from brokers.registry.models import Broker
 
-# Messages in any further groups are counted together.
+# Messages in any further groups only count as matches.
 MOST_GROUPS: Final = 500
 # The maximum total size of the messages kept for display.
 _KEPT_BYTES: Final = 32 << 20
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class GroupStats:
-    """Statistics for a group of messages that failed in the same way.
+    """`sample` is the position of the group's first message in the queue."""
 
-    `sample` is the position of the group's first message in the queue.
-    """
-
-    key: str
-    title: str
-    detail: str
-    count: int
+    group: Group
     sample: int
+    count: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Scan:
-    """The result of searching a queue: one page of matching messages, plus counts of all matches.
-
-    - `matching` is the total number of matches.
-    - `groups` counts the matches by how they failed, largest group first. There are at most 500 groups.
-    - `ungrouped` is the number of matches left over because of that limit.
-    """
+    """One page of a queue's matching messages. `matching` counts all matches, and `groups` has them largest first."""
 
     peek: PeekReport
     groups: tuple[GroupStats, ...]
     messages: tuple[PeekedMessage, ...]
-    ungrouped: int = 0
     matching: int = 0
 
 
@@ -69,36 +58,6 @@ class PeekFilter:
         """Return whether a message matches the filter. The text search sees only the masked `content`."""
         return (not self.text or content.contains_text(self.text)) and (
             not self.digest or message.digest == self.digest
-        )
-
-
-@dataclass(slots=True)
-class _GroupCount:
-    group: Group
-    sample: int
-    count: int = 0
-
-
-class FailureGroupCounter:
-    """Groups messages by how they failed and counts them, using bounded memory."""
-
-    def __init__(self) -> None:
-        self.ungrouped = 0
-        self._groups: dict[str, _GroupCount] = {}
-
-    def add(self, position: int, content: Content) -> None:
-        if content.group_key not in self._groups:
-            if len(self._groups) >= MOST_GROUPS:
-                self.ungrouped += 1
-                return
-            self._groups[content.group_key] = _GroupCount(content.failure_group, position)
-        self._groups[content.group_key].count += 1
-
-    def list_groups(self) -> tuple[GroupStats, ...]:
-        """Return the groups, largest first."""
-        return tuple(
-            GroupStats(entry.group.key, entry.group.title, entry.group.detail, entry.count, entry.sample)
-            for entry in sorted(self._groups.values(), key=lambda entry: -entry.count)
         )
 
 
@@ -146,7 +105,7 @@ class _Scanner:
     def __init__(self, which: PeekFilter, reader: ContentReader) -> None:
         self._reader = reader
         self._which = which
-        self._tally = FailureGroupCounter()
+        self._groups: dict[str, GroupStats] = {}
         self._messages: list[PeekedMessage] = []
         self._matching = 0
         self._room = _KEPT_BYTES
@@ -157,11 +116,16 @@ class _Scanner:
         if not which.matches(message, content):
             return
         self._matching += 1
-        self._tally.add(message.position, content)
+        key = content.group_key
+        if key not in self._groups and len(self._groups) < MOST_GROUPS:
+            self._groups[key] = GroupStats(content.failure_group, message.position)
+        if key in self._groups:
+            self._groups[key].count += 1
         if self._matching > which.skip and len(self._messages) < which.keep and self._room > 0:
             self._messages.append(message)
             # A message that doesn't fit starts the next page.
             self._room -= len(raw.properties) + len(raw.body)
 
     def build_result(self, peek: PeekReport) -> Scan:
-        return Scan(peek, self._tally.list_groups(), tuple(self._messages), self._tally.ungrouped, self._matching)
+        groups = sorted(self._groups.values(), key=lambda one: -one.count)
+        return Scan(peek, tuple(groups), tuple(self._messages), self._matching)

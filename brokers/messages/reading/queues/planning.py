@@ -184,7 +184,6 @@ class PeekSideEffects:
     redelivered: bool = False
     delivery_count: int = 0
     order: bool = True
-    leave_queue: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,10 +326,7 @@ def _plan_quorum_peek(facts: QueueProperties, messages: int, notes: tuple[Note, 
     if guard is CrashProtection.SAFETY_QUEUE and facts.may_be_stale(facts.highest_count):
         return PeekPlan(PeekMethod.RETURN, messages, give_back, guard, changes, limit, returns_known=False, notes=notes)
     if why is not None and guard is not CrashProtection.RAISED_LIMIT:
-        removal = PeekSideEffects(leave_queue=True)
-        return PeekPlan(
-            PeekMethod.ARCHIVE, messages, guard=guard, changes=removal, returns_left=0, archive_reason=why, notes=notes
-        )
+        return PeekPlan(PeekMethod.ARCHIVE, messages, guard=guard, returns_left=0, archive_reason=why, notes=notes)
     if guard is CrashProtection.ONE_AT_A_TIME and messages > ONE_BY_ONE_AT_MOST:
         messages, notes = ONE_BY_ONE_AT_MOST, (*notes, Note.FEWER)
     if guard is not CrashProtection.NONE and (nack_counts or guard is not CrashProtection.RAISED_LIMIT):

@@ -13,7 +13,7 @@ from brokers.messages.ledger.watch_state import MAX_WATCH_MS, FailureQueue, Watc
 from brokers.messages.sending.watch.queues import count_removed_messages
 from brokers.messages.sending.watch.repeat_failures import SentMessages, record_failures, update_failure_counts
 from brokers.messages.sending.watch.results import save_watch
-from brokers.messages.sending.watch.signals import replay_checked
+from brokers.messages.signals import replay_checked
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.dead_letters.deaths import SENT_BY
 from brokers.rabbitmq.libraries import may_drop_headers

@@ -9,7 +9,12 @@ from urllib.parse import urlencode
 from django.urls import reverse
 
 from brokers.core.text import formats
-from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url, get_failure_group_url
+from brokers.core.text.queue_links import (
+    build_dead_letters_url,
+    build_queue_url,
+    get_archive_url,
+    get_failure_group_url,
+)
 from brokers.jobs.models import ACTIVE, JobState
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.ledger.ledger import MessageOutcome
@@ -21,7 +26,6 @@ from brokers.messages.sending.watch.result_warnings import RETRIES_REFUSED, RETR
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.core.cells import Cells, View, hash_static_content
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
 from dashboard.messages.queries.replays.dry_run import DryRunSummary
 from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission

@@ -3,9 +3,9 @@
 import numpy as np
 
 from brokers.core.clock import WEEK_MS
-from brokers.metrics.series.generated import write_synthetic_history
 from brokers.metrics.series.levels import Level, get_window_start
 from brokers.metrics.series.metrics import Kind
+from tests.support.synthetic_history import write_synthetic_history
 
 
 def store_weeks(broker, at_ms, slots=None, **weeks):
