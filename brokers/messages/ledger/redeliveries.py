@@ -1,7 +1,8 @@
 """Recognizes redeliveries of messages that Warren has already replayed or archived.
 
 RabbitMQ redelivers a message if its ack was lost. A message counts as a redelivery only if it has the redelivered flag
-and a connection has failed or a node has restarted.
+and a connection has failed or a node has restarted. If a classic queue's node shuts down while its consumer on another
+node stays up, RabbitMQ 4.3 loses that flag, so an ack that wasn't confirmed before a restart is enough.
 
 Warren never resends a redelivery automatically. If the message has a message ID and its first delivery was confirmed,
 Warren keeps a safety copy and acknowledges it. Otherwise a user must decide, because it could be a different message
@@ -78,12 +79,14 @@ class RedeliveryTracker:
     - `standing` holds the messages that the current replay read earlier and did not remove from the queue.
     - `left` holds the messages that were removed from the queue but that the broker may redeliver.
     - `doubted` holds a warning for each message that another replay may already have sent.
+    - `unflagged` holds the digests in `left` that can come back without the redelivered flag.
     """
 
     standing: defaultdict[bytes, deque[LoggedMessage]] = field(default_factory=lambda: defaultdict(deque))
     # Lists instead of deques, since there can be millions and an empty deque takes 760 bytes.
     left: dict[bytes, list[RedeliveryCheckResult]] = field(default_factory=dict)
     doubted: dict[bytes, deque[str]] = field(default_factory=dict)
+    unflagged: set[bytes] = field(default_factory=set)
 
     def classify(self, message: Delivery, digest: bytes) -> RedeliveryCheckResult:
         """Classify a message as new, already handled or possibly sent."""
@@ -92,7 +95,7 @@ class RedeliveryTracker:
             return RedeliveryCheckResult(line.outcome, line.entry.note, line.entry.repeat, (line.batch, line.place))
         if self.doubted.get(digest):
             return RedeliveryCheckResult(MessageOutcome.HELD, self.doubted[digest].popleft())
-        if message.redelivered and self.left.get(digest):
+        if (message.redelivered or digest in self.unflagged) and self.left.get(digest):
             # Each removed message can come back only once. Any further ones are new, even with the same ID.
             earlier = self.left[digest].pop(0)
             if earlier.outcome is not MessageOutcome.DOUBT and has_message_id(message):
@@ -156,6 +159,13 @@ def load_redelivery_tracker(
             departed.add_possible_redelivery(
                 line.entry.digest, _COMES_AGAIN if later or job.pk == job_id else _build_already_sent_result(job)
             )
+        first_unacked = load_state(job.progress).first_unacked_batch
+        if not is_quorum and first_unacked is not None:
+            batches = Q(number__gte=first_unacked) & _match_periods("written_ms", own_periods)
+            lines = ledger.iter_logged_messages(job.pk, ledger.LEFT, batches)
+            departed.unflagged.update(line.entry.digest for line in lines)
+    if not is_quorum:
+        departed.unflagged |= _load_unacked_digests(broker, vhost, queue, restarted_ms)
     for line in ledger.iter_logged_messages(job_id, ledger.STANDS):
         departed.standing[line.entry.digest].append(line)
     if not only_own:
@@ -191,11 +201,19 @@ def load_recent_departures(
     rows = get_removed_messages(broker.pk, vhost, queue).values_list("digest", "place")
     found = list(rows.filter(acknowledged=False, read_since=True))
     if restarted_ms:
+        departed.unflagged = _load_unacked_digests(broker, vhost, queue, restarted_ms)
         found += rows.filter(acknowledged=True, archived_ms__lte=restarted_ms).order_by("-archived_ms")[:_MAX_LOST_ACKS]
     for digest, place in found:
         if place != Place.COPY:
             departed.add_possible_redelivery(bytes(digest), _classify_archived_message(place, later=False))
     return departed
+
+
+def _load_unacked_digests(broker: Broker, vhost: str, queue: str, restarted_ms: int | None) -> set[bytes]:
+    """Return the archived messages whose acks weren't confirmed before a restart."""
+    rows = get_removed_messages(broker.pk, vhost, queue).filter(acknowledged=False)
+    rows = rows if restarted_ms is None else rows.filter(archived_ms__lte=restarted_ms)
+    return set(map(bytes, rows.values_list("digest", flat=True)))
 
 
 def _forget_messages_put_back(departed: RedeliveryTracker, job: Job) -> None:

@@ -81,6 +81,16 @@ def test_message_without_the_redelivered_flag_is_treated_as_new(source):
 
 
 @pytest.mark.parametrize(
+    ("heard", "is_quorum", "outcome"), [(0, False, MessageOutcome.SENT), (1, False, None), (0, True, None)]
+)
+def test_classic_queue_can_lose_the_flag_of_an_unconfirmed_ack(source, monkeypatch, heard, is_quorum, outcome):
+    job = record_replay(source, [MessageOutcome.SENT], heard)
+    monkeypatch.setattr(found, "fetch_last_restart_ms", lambda _: now_ms() + 1000)
+    known = load_redelivery_tracker(source, "/", "dead", job.pk, is_quorum=is_quorum)
+    assert known.classify(build_message(redelivered=False), b"a").outcome == outcome
+
+
+@pytest.mark.parametrize(
     ("minutes", "options", "outcome"),
     [
         (-1, {}, None),

@@ -201,7 +201,8 @@ class _Turn:
         return self._session.fetch_counts(self._row.vhost, self._row.queue)
 
     def _classify(self, message: Delivery, digest: bytes) -> RedeliveryCheckResult:
-        if not message.redelivered:
+        # After an interruption, the flag can be missing.
+        if not message.redelivered and not self._row.interruptions:
             return RedeliveryCheckResult()
         self._tracker = self._tracker or self._load_tracker()
         return self._tracker.classify(message, digest)
