@@ -11,7 +11,7 @@ with the same content.
 
 import math
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import reduce
 from operator import or_
@@ -159,13 +159,9 @@ def load_redelivery_tracker(
             departed.add_possible_redelivery(
                 line.entry.digest, _COMES_AGAIN if later or job.pk == job_id else _build_already_sent_result(job)
             )
-        first_unacked = load_state(job.progress).first_unacked_batch
-        if not is_quorum and first_unacked is not None:
-            batches = Q(number__gte=first_unacked) & _match_periods("written_ms", own_periods)
-            lines = ledger.iter_logged_messages(job.pk, ledger.LEFT, batches)
-            departed.unflagged.update(line.entry.digest for line in lines)
     if not is_quorum:
-        departed.unflagged |= _load_unacked_digests(broker, vhost, queue, restarted_ms)
+        departed.unflagged = _load_unacked_digests(broker, vhost, queue, restarted_ms)
+        departed.unflagged.update(_iter_unacked_digests(jobs, restarted_ms))
     for line in ledger.iter_logged_messages(job_id, ledger.STANDS):
         departed.standing[line.entry.digest].append(line)
     if not only_own:
@@ -214,6 +210,16 @@ def _load_unacked_digests(broker: Broker, vhost: str, queue: str, restarted_ms: 
     rows = get_removed_messages(broker.pk, vhost, queue).filter(acknowledged=False)
     rows = rows if restarted_ms is None else rows.filter(archived_ms__lte=restarted_ms)
     return set(map(bytes, rows.values_list("digest", flat=True)))
+
+
+def _iter_unacked_digests(jobs: Iterable[Job], restarted_ms: int | None) -> Iterator[bytes]:
+    """Yield the replayed messages whose acks weren't confirmed before a restart."""
+    before_restart = Q() if restarted_ms is None else Q(written_ms__lte=restarted_ms)
+    for job in jobs:
+        first_unacked = load_state(job.progress).first_unacked_batch
+        if first_unacked is not None:
+            lines = ledger.iter_logged_messages(job.pk, ledger.LEFT, before_restart & Q(number__gte=first_unacked))
+            yield from (line.entry.digest for line in lines)
 
 
 def _forget_messages_put_back(departed: RedeliveryTracker, job: Job) -> None:
