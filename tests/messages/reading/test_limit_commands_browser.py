@@ -24,5 +24,6 @@ def test_offer_appears_after_the_first_poll(page, live_server, incident):
     vhosts.update(gone_ms=None)
 
     page.get_by_role("link", name="Follow queues…").click(timeout=scale_timeout(20_000))
-    expect(page.locator("#dialog").get_by_role("checkbox", name="Remove the delivery limit")).to_be_checked()
+    # A rule for many queues changes no policy unless the user selects that.
+    expect(page.locator("#dialog").get_by_role("checkbox", name="Remove the delivery limit")).not_to_be_checked()
     page.goto("about:blank")
