@@ -8,7 +8,7 @@ from typing import Any
 from brokers.rabbitmq.amqp.address import build_address_from_url
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.fields import Field, Table
-from brokers.rabbitmq.amqp.wire import wait_for_io
+from brokers.rabbitmq.amqp.transport import wait_for_io
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
 from tests.support.rabbitmq.brokers import TestBroker

@@ -21,7 +21,7 @@ from benchmarks.support.results import Result
 from brokers.rabbitmq.amqp.address import build_address_from_url
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
-from brokers.rabbitmq.amqp.wire import wait_for_io
+from brokers.rabbitmq.amqp.transport import wait_for_io
 from brokers.rabbitmq.endpoint import Endpoint
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import run_production_broker

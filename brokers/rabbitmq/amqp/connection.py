@@ -18,8 +18,9 @@ from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.errors import ClosedError, build_tls_disconnect_error, build_vhost_refused_error
 from brokers.rabbitmq.amqp.fields import Field, Table, decode_table, encode_table, find_field
 from brokers.rabbitmq.amqp.sasl import build_login_refused_error, choose_sasl_login
+from brokers.rabbitmq.amqp.transport import FRAME_MAX
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY, sign_in_and_verify_broker
-from brokers.rabbitmq.amqp.wire import FRAME_MAX, FrameTransport
+from brokers.rabbitmq.amqp.wire import FrameTransport
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
 from brokers.rabbitmq.http import deadline_sockets
 from brokers.rabbitmq.http.client import get_token_cache

@@ -10,7 +10,7 @@ from brokers.rabbitmq.amqp.errors import TooLargeError
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import NONE, Properties, encode_properties
-from brokers.rabbitmq.amqp.wire import wait_for_io
+from brokers.rabbitmq.amqp.transport import wait_for_io
 from brokers.rabbitmq.errors import NotFoundError, UnauthorizedError
 from tests.support.messages.peeks import build_amqp_address
 from tests.support.waiting import scale_timeout

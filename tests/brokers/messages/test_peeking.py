@@ -21,7 +21,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.rabbitmq.amqp.wire import FRAME_MAX
+from brokers.rabbitmq.amqp.transport import FRAME_MAX
 from brokers.rabbitmq.dead_letters.deaths import find_message_origin
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject

@@ -30,7 +30,7 @@ from brokers.messages.sending.batch import NOT_CHOSEN, NOT_SENT, Batch, ReplayMe
 from brokers.messages.store import storage
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
-from brokers.rabbitmq.amqp.wire import wait_for_io
+from brokers.rabbitmq.amqp.transport import wait_for_io
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
 from brokers.registry.models import Broker
 

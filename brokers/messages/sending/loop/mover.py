@@ -28,7 +28,7 @@ from brokers.messages.store import safety_copies
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
-from brokers.rabbitmq.amqp.wire import wait_for_io
+from brokers.rabbitmq.amqp.transport import wait_for_io
 from brokers.rabbitmq.errors import BrokerError
 
 BATCH_SIZE = 200
