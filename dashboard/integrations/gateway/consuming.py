@@ -7,7 +7,7 @@ from typing import Final
 from brokers.core import clock
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.reading.consuming.memory_budget import REORDERED
-from brokers.messages.reading.peek.peeking import AT_DELIVERY_LIMIT
+from brokers.messages.reading.peek.queue_read import AT_DELIVERY_LIMIT
 from brokers.messages.reading.peek.report import PeekedMessage
 from brokers.messages.reading.queue_lock import QueueLock, lock_queue
 from brokers.messages.reading.queues.counts import fetch_queue_counts, wait_for_requeue

@@ -14,7 +14,7 @@ from django.db import connections
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.reading import queue_lock
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import peeking, queue_read
 from brokers.messages.reading.queues.planning import ArchiveReason, Refusal
 from brokers.messages.reading.read_decision import PeekRefusedError, plan_peek
 from brokers.metrics.series.metrics import Kind
@@ -165,7 +165,7 @@ def test_detects_newly_connected_single_active_consumer(
 def test_peek_stops_at_its_time_limit(any_broker: TestBroker, vhost: str, monkeypatch: Any) -> None:
     with connect(build_amqp_address(any_broker, vhost), "Warren tests") as connection:
         declare_and_fill(connection, "dlq", [b"%d" % number for number in range(3000)])
-    monkeypatch.setattr(peeking, "_READ_AT_MOST_S", 0.0)
+    monkeypatch.setattr(queue_read, "READ_AT_MOST_S", 0.0)
     found = peeking.peek_queue(register_test_broker(any_broker), vhost, "dlq", 3000)
     assert 0 < found.count < 3000
     assert found.fewer.startswith("The peek reached its time limit of 60 s")

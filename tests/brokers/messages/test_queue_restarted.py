@@ -6,7 +6,7 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.messages.ledger.spec import Target
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import queue_read
 from brokers.messages.sending.loop import mover
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
@@ -27,7 +27,7 @@ def test_queue_restart_causes_no_duplicates_or_leftovers(model, monkeypatch, win
         properties = encode_properties(Properties(message_id=body))
         model.queues[b"dead"].ready.append(Delivery(0, False, b"", b"work", properties, body))
     monkeypatch.setattr(mover, "BATCH_SIZE", 10)
-    monkeypatch.setattr(peeking, "WINDOW", window)
+    monkeypatch.setattr(queue_read, "WINDOW", window)
     forget, turn, turns = ModelChannel._apply_acks, mover.MessageMover._commit_progress_and_publish_batch, []
     # RabbitMQ ignores acknowledgements for a queue that has started again.
     monkeypatch.setattr(

@@ -11,7 +11,7 @@ from brokers.messages.ledger import ledger
 from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.spec import Target
 from brokers.messages.reading.consuming import consumer_channel
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import queue_read
 from brokers.messages.sending.loop import mover
 from brokers.messages.sending.loop.mover import MessageMover
 from tests.brokers.messages.test_replay import SENT, counts
@@ -77,7 +77,7 @@ def test_slow_replay_acknowledges_promptly(broker, vhost, shop, monkeypatch):
         owed.append(sum(len(consumer.due) for consumer in moving.source.reader._consumers))
 
     monkeypatch.setattr(mover, "BATCH_SIZE", 10)
-    monkeypatch.setattr(peeking, "WINDOW", 40)
+    monkeypatch.setattr(queue_read, "WINDOW", 40)
     # A quorum consumer collects acks until a deadline, which is scaled down like the batch sizes.
     monkeypatch.setattr(consumer_channel, "_ACK_WITHIN_S", 0.02)
     monkeypatch.setattr(MessageMover, "_commit_progress_and_publish_batch", watch)

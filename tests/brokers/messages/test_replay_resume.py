@@ -16,7 +16,7 @@ from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.ledger.redeliveries import load_redelivery_tracker
 from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import queue_read
 from brokers.messages.reading.peek.filtering import PeekFilter, peek_and_group_messages
 from brokers.messages.reading.queue_lock import QueueLock
 from brokers.messages.sending.loop.batch_publisher import BatchPublisher
@@ -269,7 +269,7 @@ def _die_before_the_confirms(flight):
 
 
 def test_replaying_the_first_few_matches_reads_the_queue_once(broker, vhost, shop, monkeypatch):
-    monkeypatch.setattr(peeking, "WINDOW", 5)
+    monkeypatch.setattr(queue_read, "WINDOW", 5)
     shop.dead_letter([b"%d" % number for number in range(30)])
     job = replay(register_test_broker(broker), vhost, first=2, select=MessageSelection(routing_key="order.created"))
     assert (job.state, job.counts["sent"], job.progress["passes"]) == ("done", 2, 1)

@@ -13,7 +13,7 @@ from brokers.messages.models import ArchivedMessage
 from brokers.messages.reading.consuming import memory_budget
 from brokers.messages.reading.consuming.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.reading.consuming.prefetch import PrefetchPlanner
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import queue_read
 from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.reading.queues.facts import fetch_queue_record
 from brokers.messages.reading.read_decision import plan_peek
@@ -179,7 +179,7 @@ def test_partial_target_search_is_not_reported_as_not_found(row, vhost):
 
 @pytest.mark.faults
 def test_two_channels_per_connection_are_enough_for_a_peek_and_a_drain(any_broker, tmp_path, monkeypatch):
-    monkeypatch.setattr(peeking, "WINDOW", 10)
+    monkeypatch.setattr(queue_read, "WINDOW", 10)
     monkeypatch.setattr(PrefetchPlanner, "should_replace", lambda *_: True)
     with run_own_broker(any_broker.version, tmp_path / "node", config="channel_max = 2") as broker:
         vhost, row = broker.make_vhost(), register_test_broker(broker)

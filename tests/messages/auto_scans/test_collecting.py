@@ -18,7 +18,7 @@ from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSettings, LedgerBatch, Place, QueueHold
 from brokers.messages.reading.consuming.reader import Reader
 from brokers.messages.reading.delivery_limit.permanent_policy import build_limit_policy_name
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import peeking, queue_read
 from brokers.messages.reading.queues import facts
 from brokers.messages.store import storage
 from brokers.messages.store.contents import load_contents, read_content
@@ -92,7 +92,7 @@ def run_worker():
 @pytest.fixture
 def slow_storage(monkeypatch):
     insert = storage.insert_messages
-    monkeypatch.setattr(peeking, "compute_prefetch", lambda *_: 5)
+    monkeypatch.setattr(queue_read, "compute_prefetch", lambda *_: 5)
     monkeypatch.setattr(storage, "insert_messages", lambda *a, **k: time.sleep(0.1) or insert(*a, **k))
 
 
@@ -204,7 +204,7 @@ def test_ttl_becomes_the_retention_under_a_catch_all_policy(broker, site):
 
 
 def test_messages_stay_until_the_archive_can_take_them(broker, site, monkeypatch):
-    monkeypatch.setattr(peeking, "compute_prefetch", lambda *_: 10)
+    monkeypatch.setattr(queue_read, "compute_prefetch", lambda *_: 10)
     site.declare(QUEUE, 100)
     confirm_collecting(site.broker, site.vhost, QUEUE)
     ArchiveSettings.objects.update_or_create(pk=1, defaults={"archive_limit_bytes": 5_000})

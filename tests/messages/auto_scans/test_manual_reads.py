@@ -9,7 +9,7 @@ from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.jobs.services import cancel_job
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.jobs.peek.sources import read_queue
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import peeking, queue_read
 from brokers.messages.reading.read_decision import PeekRefusedError
 from tests.messages.auto_scans.site import Site
 from tests.support.messages.dead_letters import replay
@@ -42,7 +42,7 @@ def test_canceling_stops_the_read_and_keeps_the_order(broker, site: Site, kind, 
 
 
 def test_only_a_queue_with_consumers_has_the_short_time_limit(any_broker, site: Site, monkeypatch):
-    monkeypatch.setattr(peeking, "_READ_AT_MOST_S", 0.0)
+    monkeypatch.setattr(queue_read, "READ_AT_MOST_S", 0.0)
     site.declare("a.dlq", 3000)
     running = claim_scan(site)
     assert read_queue(running, site.broker, lambda _: None).count == 3000

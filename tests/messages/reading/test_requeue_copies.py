@@ -180,7 +180,7 @@ def test_read_stops_when_the_disk_is_almost_full(incident, monkeypatch):
     lift_limit(incident)
     monkeypatch.setattr(requeue_copies, "_BATCH", 1)
     monkeypatch.setattr(requeue_copies, "is_disk_low", lambda: True)
-    monkeypatch.setattr("brokers.messages.reading.peek.peeking.WINDOW", 5)
+    monkeypatch.setattr("brokers.messages.reading.peek.queue_read.WINDOW", 5)
     report = peek(incident)
     assert (report.count < COUNT, "Free up disk space" in report.fewer) == (True, True)
     incident.wait_until_ready("dead")

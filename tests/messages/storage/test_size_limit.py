@@ -7,7 +7,7 @@ import pytest
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.ledger.spec import ArchiveSpec
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import queue_read
 from brokers.messages.store import space
 from tests.support.messages.archive import list_segment_bodies, read_body
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
@@ -19,7 +19,7 @@ def test_a_full_archive_leaves_the_remaining_messages_undelivered(broker, vhost,
     source = register_test_broker(broker)
     bodies = [b"%03d" % number for number in range(100)]
     space.update_settings(archive_limit_bytes=25 * space.ROW_BYTES)
-    monkeypatch.setattr(peeking, "WINDOW", 10)
+    monkeypatch.setattr(queue_read, "WINDOW", 10)
     progress = set()
     save = RunningJob.save_progress
 

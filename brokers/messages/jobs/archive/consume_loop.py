@@ -15,7 +15,7 @@ from brokers.messages.reading import queue_lock
 from brokers.messages.reading.consuming.consumer_channel import ConsumerChannel
 from brokers.messages.reading.consuming.memory_budget import REPLAY_SHARE
 from brokers.messages.reading.consuming.reader import Reader
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import queue_read
 from brokers.messages.reading.queues.facts import QueueInfo
 from brokers.messages.reading.queues.planning import CrashProtection, PeekPlan, QueueProperties
 from brokers.messages.reading.queues.planning import build_peek_plan as plan_of
@@ -95,7 +95,7 @@ class Archiver:
         result.facts = refresh_queue_counts(connection, self._queue, self._info).facts
         ready = result.facts.ready
         count = result.facts.wanted if ready is None else min(result.facts.wanted, ready)
-        window = peeking.compute_prefetch(result.plan, self._info)
+        window = queue_read.compute_prefetch(result.plan, self._info)
         budget, parks = (
             self._hold.open_memory_budget(self._info, REPLAY_SHARE),
             result.facts.is_unsafe_to_cancel_consumer,
@@ -141,7 +141,7 @@ class Archiver:
             times = storage.read_delivery_count(message)
             # The first message's delivery count determines how many can safely be read at once.
             self.result.plan = plan_of(replace(self._info.facts, highest_count=times or 0))
-            reader.set_prefetch(peeking.compute_prefetch(self.result.plan, self._info))
+            reader.set_prefetch(queue_read.compute_prefetch(self.result.plan, self._info))
         digest = hash_message(message)
         verdict = self._classify(message, digest)
         if verdict.outcome in {MessageOutcome.SENT, MessageOutcome.SENT_BEFORE}:

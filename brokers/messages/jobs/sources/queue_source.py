@@ -13,7 +13,7 @@ from brokers.messages.reading import queue_lock
 from brokers.messages.reading.consuming.consumer_channel import ConsumerChannel
 from brokers.messages.reading.consuming.memory_budget import REORDERED, REPLAY_SHARE, MemoryLimit
 from brokers.messages.reading.consuming.reader import Reader
-from brokers.messages.reading.peek import peeking
+from brokers.messages.reading.peek import queue_read
 from brokers.messages.reading.queues import facts
 from brokers.messages.reading.queues.descriptions import describe_peek
 from brokers.messages.reading.queues.planning import (
@@ -113,7 +113,7 @@ class QueueSource:
     @property
     def prefetch_count(self) -> int:
         """How many messages to request at a time."""
-        return peeking.compute_prefetch(self.plan, self.info)
+        return queue_read.compute_prefetch(self.plan, self.info)
 
     @property
     def exhausted(self) -> bool:
