@@ -50,7 +50,6 @@ nav:
       - guides/messages/automatic-scans.md
       - guides/messages/watch-live.md
       - guides/messages/publishing.md
-      - guides/messages/amqp-1-0.md
       - guides/messages/decoding.md
       - guides/messages/masking.md
   - Manage:
@@ -110,6 +109,7 @@ nav:
       - reference/monitor/probe.md
   - Reference › Messages:
       - reference/messages/peeking.md
+      - reference/messages/protocols.md
       - reference/messages/scans.md
       - reference/messages/automatic-scans.md
       - reference/messages/replays.md

@@ -96,12 +96,15 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Run each test that uses `broker` once per available RabbitMQ version."""
+    has_amqp10 = metafunc.definition.get_closest_marker("amqp10") is not None
     if "broker" in metafunc.fixturenames:
         found = [
-            pytest.param(one, marks=pytest.mark.version(number=one))
+            pytest.param((one, has_amqp10), id=one, marks=pytest.mark.version(number=one))
             for one in brokers.list_broker_versions() or ["none"]
         ]
         metafunc.parametrize("broker", found, indirect=True, scope="session")
+    if "any_broker" in metafunc.fixturenames and has_amqp10:
+        metafunc.parametrize("any_broker", ["amqp10"], indirect=True, scope="session")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -130,14 +133,17 @@ def pytest_collection_finish() -> None:
 @pytest.fixture(scope="session")
 def broker(request: pytest.FixtureRequest) -> TestBroker:
     """A real broker; the test runs once for each version."""
-    return _get_running_broker(request, str(request.param))
+    version, has_amqp10 = request.param
+    shared = _get_running_broker(request, version)
+    return brokers.get_amqp10_broker(shared) if has_amqp10 else shared
 
 
 @pytest.fixture(scope="session")
 def any_broker(request: pytest.FixtureRequest) -> TestBroker:
     """The newest available real broker, for tests that don't depend on the version."""
     found = brokers.list_broker_versions()
-    return _get_running_broker(request, max(found, key=parse_version) if found else "none")
+    shared = _get_running_broker(request, max(found, key=parse_version) if found else "none")
+    return brokers.get_amqp10_broker(shared) if hasattr(request, "param") else shared
 
 
 @pytest.fixture(scope="session")

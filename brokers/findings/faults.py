@@ -19,11 +19,8 @@ COLLECTING_STOPPED = "collecting_stopped"
 SHORTER_RETENTION = "shorter_retention"
 POLICY_COPY = "policy_copy"
 STRANDED = "stranded_messages"
-COLLECTING_AMQP10 = "collecting_amqp10"
 DAMAGED = "damaged_messages"
-_ABOUT_WARREN = frozenset(
-    {SCANS_STOPPED, COLLECTING_STOPPED, SHORTER_RETENTION, POLICY_COPY, STRANDED, COLLECTING_AMQP10, DAMAGED}
-)
+_ABOUT_WARREN = frozenset({SCANS_STOPPED, COLLECTING_STOPPED, SHORTER_RETENTION, POLICY_COPY, STRANDED, DAMAGED})
 ACCESS_REFUSED = "permissions.refused_after_change"
 LINK_DOWN = "link_down"
 SHOVEL_UNLISTED = "shovel_unlisted"

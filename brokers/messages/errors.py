@@ -31,6 +31,13 @@ class MaskedExportError(MessagesError):
         )
 
 
+class InexactExportError(MessagesError):
+    """Publishing the file wouldn't give a handler the same message. Scripts export a queue before they purge it."""
+
+    def __init__(self, obstacle: str) -> None:
+        super().__init__(f"The export failed, because the file could lack some of a message’s fields. {obstacle}")
+
+
 class ContentUnavailableError(MessagesError):
     """The content of a stored message can't be loaded."""
 

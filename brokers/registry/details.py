@@ -72,8 +72,8 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     stuck_consumers: tuple[str, ...] = ()
     # The connection names (or else user@address) of its subscribers. They are kept after the last subscriber leaves.
     last_clients: tuple[str, ...] = ()
-    # This too is kept after the last subscriber leaves.
-    has_amqp10_consumers: bool = False
+    # The subscribers' AMQP versions. These too are kept after the last subscriber leaves.
+    consumer_protocols: tuple[str, ...] = ()
     # The channels that may be stuck, as (key, ack counter, since when in Unix milliseconds).
     silent_channels: tuple[tuple[int, int, int], ...] = ()
     library_pattern: LibraryPattern | None = None

@@ -54,6 +54,8 @@ class Broker(models.Model):
     # A load test on a production broker requires typing the broker's name to confirm.
     production = models.BooleanField(default=False, db_default=False)
     taps_disabled = models.BooleanField(default=False, db_default=False)
+    # RabbitMQ's counters start again when a node restarts, but its messages stay.
+    has_had_amqp10 = models.BooleanField(default=False, db_default=False)
     paused = models.BooleanField(default=False)
     created_at = models.DateTimeField(auto_now_add=True)
     # Incremented on every edit, so that other processes can tell that their pooled connections are stale.

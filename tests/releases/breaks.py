@@ -201,5 +201,6 @@ BREAKS: tuple[Break, ...] = (
     ),
     Break("Erasing an archived message needs `last_copies`", unrecorded="No scenario erases a search result."),
     Break("`--expected-messages` also counts edited messages", unrecorded="No scenario discards an edit."),
+    Break("Messages that could lose fields stay in their queue", unrecorded="Every scenario uses AMQP 0-9-1."),
     Break("Old page URLs no longer redirect", unrecorded="Page URLs aren't recorded."),
 )

@@ -5,6 +5,7 @@ the libraries' native code (Linux only).
 """
 
 import ctypes
+import random
 import re
 import time
 from collections import Counter
@@ -14,7 +15,9 @@ from pathlib import Path
 
 from brokers.messages.content.decoding.body import BodyForm
 from tests.messages.content import fuzzing
+from tests.messages.protocols.fuzzing import damage, read_completely
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
+from tests.support.messages.amqp10 import generate_amqp10_message
 
 pytestmark = SOAK_MARKS
 
@@ -66,3 +69,13 @@ def test_hostile_bodies_never_crash() -> None:
                 fuzzing.read_completely(masking, message)
     assert {forms[name] for name in forms if "at the value limit" in name} == {BodyForm.DECODED}
     assert forms["Avro array of a billion nulls"] == forms["Protobuf empty messages"] == BodyForm.BINARY
+
+
+def test_damaged_amqp10_messages_never_crash() -> None:
+    chance = random.Random(41)
+    count = choose_size(20_000, full=2_000_000)
+    with check_memory(f"{count:,} damaged AMQP 1.0 messages"):
+        for number in range(count):
+            payload = damage(chance, generate_amqp10_message(chance, 1, has_foreign_types=True))
+            with check_cpu_time(f"Message {number}"):
+                assert read_completely(payload)

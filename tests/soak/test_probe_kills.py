@@ -14,7 +14,7 @@ from brokers.rabbitmq.endpoint import Endpoint
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.rabbitmq.brokers import TestBroker
 
-pytestmark = [*SOAK_MARKS, pytest.mark.faults]
+pytestmark = [*SOAK_MARKS, pytest.mark.faults, pytest.mark.amqp10]
 
 KILLS = choose_size(40, full=300)
 WAIT_S = 150

@@ -19,7 +19,14 @@ from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.verification import ExclusiveQueues
-from brokers.rabbitmq.amqp10.session import Session
+from brokers.rabbitmq.amqp10 import codec
+from brokers.rabbitmq.amqp10.codec import Described
+from brokers.rabbitmq.amqp10.connection import Amqp10Connection
+from brokers.rabbitmq.amqp10.frames import ACCEPTED
+from brokers.rabbitmq.amqp10.publishing import Sender
+from brokers.rabbitmq.amqp10.receiver import Receiver
+from brokers.rabbitmq.amqp10.sections import DATA, HEADER
+from brokers.rabbitmq.amqp10.session import build_address
 from brokers.rabbitmq.errors import (
     BrokerError,
     ErrorKind,
@@ -122,15 +129,17 @@ def run_probe(address: Address, queue_type: str, within_s: float = _WITHIN_S, pr
     if queue_type not in _QUEUE_TYPES:
         raise ValueError(f"A probe goes through a classic or a quorum queue, not {queue_type!r}.")
     watch = _Stopwatch()
-    connection: Connection | Session | None = None
+    connection: Connection | Amqp10Connection | None = None
     try:
         with watch.time_step(Step.CONNECT):
             connection = (
-                Session(address, within_s) if protocol == "1.0" else open_unauthenticated_connection(address, within_s)
+                Amqp10Connection(address, within_s)
+                if protocol == "1.0"
+                else open_unauthenticated_connection(address, within_s)
             )
         with watch.time_step(Step.OPEN):
             watch.exclude_time(connection.open("Warren: flow probe"))
-        if isinstance(connection, Session):
+        if isinstance(connection, Amqp10Connection):
             _probe_amqp_1_0(watch, connection, address, queue_type)
         else:
             _probe_amqp_0_9_1(watch, connection, address, queue_type, within_s)
@@ -192,28 +201,38 @@ def _release_lock(watch: _Stopwatch, connection: ExclusiveQueues, lock: str) -> 
             connection.delete_queue(lock)
 
 
-def _probe_amqp_1_0(watch: _Stopwatch, session: Session, address: Address, queue_type: str) -> None:
+def _probe_amqp_1_0(watch: _Stopwatch, connection: Amqp10Connection, address: Address, queue_type: str) -> None:
     with watch.time_step(Step.CHANNEL):
-        session.begin()
+        sender = Sender[None](connection)
+        receiver = Receiver(connection)
     with watch.time_step(Step.DECLARE):
-        queue, lock = _reserve_queue_name(watch, session, address, queue_type)
+        queue, lock = _reserve_queue_name(watch, connection, address, queue_type)
         arguments = {"x-queue-type": queue_type, "x-expires": _UNUSED_MS}
-        session.send_management_request("PUT", f"/queues/{queue}", {"durable": True, "arguments": arguments})
+        connection.management.request("PUT", f"/queues/{queue}", {"durable": True, "arguments": arguments})
     with watch.time_step(Step.BIND):
         binding = {"source": EXCHANGE, "destination_queue": queue, "binding_key": queue, "arguments": {}}
-        session.send_management_request("POST", "/bindings", binding)
+        connection.management.request("POST", "/bindings", binding)
     with watch.time_step(Step.PUBLISH):
-        session.publish(f"/exchanges/{EXCHANGE}/{queue}", bytes(SIZE))
+        link = sender.attach(build_address(EXCHANGE.encode(), queue.encode()), receives=False)
+        sender.wait_for_link(link)
+        sender.wait_until(lambda: sender.can_transfer(link))
+        payload = codec.encode(Described(HEADER, [True])) + codec.encode(Described(DATA, bytes(SIZE)))
+        sender.unsettled[sender.transfer(link, payload)] = None
+        connection.process_events()
     with watch.time_step(Step.CONFIRM):
-        if not session.is_publish_accepted():
+        sender.wait_until(lambda: sender.outcomes)
+        if sender.outcomes != [(None, ACCEPTED)]:
             raise _build_rejection_error()
     with watch.time_step(Step.DELIVER):
-        delivery = session.receive(f"/queues/{queue}")
+        receiver.set_prefetch(1)
+        receiver.consume(queue.encode())
+        receiver.wait_until(lambda: receiver.deliveries)
     with watch.time_step(Step.ACKNOWLEDGE):
-        session.accept_delivery(delivery)
+        receiver.ack(receiver.deliveries.popleft().tag)
+        receiver.close()
     with watch.time_step(Step.DELETE):
-        session.delete_queue(queue)
-        _release_lock(watch, session, lock)
+        connection.delete_queue(queue)
+        _release_lock(watch, connection, lock)
 
 
 def _probe_amqp_0_9_1(

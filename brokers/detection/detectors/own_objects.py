@@ -9,8 +9,7 @@ from brokers.findings.faults import POLICY_COPY, STRANDED
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.messages.models import LimitProblem, QueueHold, UnlimitedQueue
-from brokers.messages.reading.delivery_limit.interrupted_reads import UNREADABLE_ADVICE, describe_stranded_messages
-from brokers.messages.reading.delivery_limit.safety_net import UNREADABLE
+from brokers.messages.reading.delivery_limit.interrupted_reads import describe_stranded_messages
 
 
 def _detect(context: Context) -> Result:
@@ -21,8 +20,6 @@ def _detect(context: Context) -> Result:
 
 def _describe_safety_queue(row: QueueHold) -> Finding:
     advice = "Check that the safety queue has no consumers, and that Warren’s management user may read and delete it."
-    if row.guard_problem == UNREADABLE:
-        advice = f"{UNREADABLE} {UNREADABLE_ADVICE}"
     return Finding(
         code=STRANDED,
         kind="queue",

@@ -7,7 +7,8 @@ from brokers.core.severity import Severity
 from brokers.detection.clients.reading import get_api
 from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.findings.finding import Finding
-from brokers.messages.tap.tracing import CRASH, fetch_has_amqp10_sign_ins, get_amqp10_connections
+from brokers.messages.reading.protocols.traffic import fetch_has_amqp10_sign_ins, get_amqp10_connections
+from brokers.messages.tap.tracing import CRASH
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import build_tracing_command
 from brokers.registry.details import VhostDetail

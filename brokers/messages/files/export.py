@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.content.reading import ContentReader, load_content_reader
-from brokers.messages.errors import MaskedExportError
+from brokers.messages.errors import InexactExportError, MaskedExportError
 from brokers.messages.files.spool import Spool
 from brokers.messages.identity import COUNT_HEADERS
 from brokers.messages.jobs.archive import archiving
@@ -81,6 +81,8 @@ def export_messages(
         if not archive_if_needed or refused.plan.method is not PeekMethod.ARCHIVE:
             raise
         return _archive_and_export_messages(broker, vhost, queue, max_count, spool, by_whom, reader)
+    if report.obstacle:
+        raise InexactExportError(report.obstacle)
     _require_no_masks(spool, reader)
     if not archive_if_needed or not report.must_archive:
         return ExportReport(

@@ -19,15 +19,18 @@ from brokers.messages.followed.models import AutoScanQueue, AutoScanSchedule
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.reading import queue_lock
 from brokers.messages.reading.consuming.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, SharedMemoryBudget
+from brokers.messages.reading.consuming.read_protocols import ReadProtocols
 from brokers.messages.reading.delivery_limit.interrupted_reads import MAX_FAILED_READS
 from brokers.messages.reading.peek.report import PeekedMessage, PeekReport, build_peeked_message
+from brokers.messages.reading.peek.survey import QueueSurvey
 from brokers.messages.reading.queues import facts
 from brokers.messages.reading.queues.counts import wait_for_requeue
 from brokers.messages.reading.queues.planning import RequeueMethod, build_peek_plan
 from brokers.messages.reading.read_decision import protect_requeue
 from brokers.messages.store.storage import read_delivery_count
-from brokers.rabbitmq.amqp.channel import Channel, Delivery
+from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
+from brokers.rabbitmq.amqp10.switching import ConsumingChannel
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NoVhostPermissionsError
 from brokers.rabbitmq.management.structs import AUTO_SCAN_TAG
 from brokers.registry.models import Broker
@@ -117,6 +120,7 @@ class _Read:
         self.messages: list[Delivery] = []
         self.requested = self.size = 0
         self.raised_counts = False
+        self._protocols = ReadProtocols()
         self._running, self._broker, self._lease = running, broker, lease
         self._vhost: str = running.params["vhost"]
         self._queue: str = running.params["queue"]
@@ -141,8 +145,8 @@ class _Read:
         return PeekReport(found, build_peek_plan(found), count=len(self.messages), archived=hold.rescued)
 
     def _read_and_requeue(self, connection: Connection, info: facts.QueueInfo, hold: queue_lock.QueueLock) -> None:
-        channel, name = connection.channel(), self._queue.encode()
-        ready, consumers = channel.fetch_queue_counts(name)
+        name = self._queue.encode()
+        ready, consumers = connection.get_request_channel().fetch_queue_counts(name)
         if obstacle := safety.find_obstacle_in_counts(info.facts.queue_type, ready, consumers):
             raise _UnsafeError(obstacle)
         if not ready:
@@ -158,6 +162,13 @@ class _Read:
             hold.record_requeued_messages(ready, ready=ready)
             hold.renew(returned=ready)
         self.requested, self.raised_counts = ready, safety.raises_delivery_counts(info)
+        info = replace(info, facts=replace(info.facts, ready=ready))
+        survey = QueueSurvey(hold, info, [connection], is_canceled=self._is_needed)
+        self._protocols = survey.choose_protocols(ready)
+        self._check_in(hold)
+        if survey.fewer:
+            raise _UnsafeError(safety.TOO_LARGE)
+        channel = self._protocols.open_channel(connection, is_quorum=info.facts.queue_type == "quorum")
         channel.set_prefetch(ready)
         with hold.begin_read(info):
             tag = channel.consume(name, tag=AUTO_SCAN_TAG.encode())
@@ -166,7 +177,7 @@ class _Read:
             self._receive(connection, channel, hold, max_size)
         finally:
             if hold.copies:
-                hold.copies.receive(channel, [*self.messages, *channel.deliveries])
+                hold.copies.receive(channel, [*self.messages, *map(self._protocols.adapt, channel.deliveries)])
             if connection.error is None:
                 protect_requeue(hold, info, plan)
                 if len(self.messages) == ready and plan.give_back is RequeueMethod.NACK and channel.error is None:
@@ -177,7 +188,9 @@ class _Read:
                 wait_for_requeue(connection, self._queue, ready)
             self._lease.renew(held_ms=clock.now_ms())
 
-    def _receive(self, connection: Connection, channel: Channel, hold: queue_lock.QueueLock, max_size: int) -> None:
+    def _receive(
+        self, connection: Connection, channel: ConsumingChannel, hold: queue_lock.QueueLock, max_size: int
+    ) -> None:
         counting = connection.get_request_channel()
         began = checked = heard = clock.monotonic()
         while len(self.messages) < self.requested:
@@ -188,7 +201,7 @@ class _Read:
             if channel.deliveries:
                 heard = now
                 self.size += sum(message.size for message in channel.deliveries)
-                self.messages.extend(channel.deliveries)
+                self.messages.extend(map(self._protocols.adapt, channel.deliveries))
                 channel.deliveries.clear()
             if self.size > max_size:
                 raise _UnsafeError(safety.TOO_LARGE)
@@ -203,10 +216,12 @@ class _Read:
                     return
                 checked = clock.monotonic()
 
+    def _is_needed(self) -> bool:
+        return self._lease.row.filter(give_way.build_needed_filter()).exists()
+
     def _check_in(self, hold: queue_lock.QueueLock) -> None:
         """Renew the leases, and raise if the read must stop."""
         self._running.raise_if_stop_requested()
-        is_needed = self._lease.row.filter(give_way.build_needed_filter()).exists()
-        if is_needed or not self._lease.renew(held_ms=clock.now_ms()):
+        if self._is_needed() or not self._lease.renew(held_ms=clock.now_ms()):
             raise queue_lock.QueueBusyError("A user needs the queue.")
         hold.renew()

@@ -117,8 +117,6 @@ class CollectedQueue(models.Model):
     # When an administrator last confirmed despite other readers, and the shovels and connections among them.
     accepted_ms = models.BigIntegerField(default=0, db_default=0)
     accepted_readers = models.JSONField(null=True, blank=True)
-    # An administrator has accepted that AMQP 1.0 messages lose fields.
-    accepts_amqp10 = models.BooleanField(default=False, db_default=False)
     # When the queue last had its turn. 0 requests a turn at once.
     attempted_ms = models.BigIntegerField(default=0)
     # Every message that was ready at this time has been collected.

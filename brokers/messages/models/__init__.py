@@ -18,6 +18,12 @@ from brokers.messages.models.failure_groups import MAX_NOTE, FailureGroup, Group
 from brokers.messages.models.scans import NEVER_MS, Scan, ScanChunk, ScanGroup, ScanKind
 from brokers.messages.models.locks import MemoryReservation, QueueHold, TapSlot
 from brokers.messages.models.unlimited_queues import LimitProblem, UnlimitedQueue
+from brokers.messages.models.protocols import (
+    ProtocolQuestion,
+    QueueProtocol,
+    describe_protocol_question,
+    load_queue_protocol,
+)
 # isort: on
 
 __all__ = [
@@ -37,7 +43,9 @@ __all__ = [
     "LimitProblem",
     "MemoryReservation",
     "Place",
+    "ProtocolQuestion",
     "QueueHold",
+    "QueueProtocol",
     "Reason",
     "RepeatFailure",
     "Scan",
@@ -47,4 +55,6 @@ __all__ = [
     "ScanKind",
     "TapSlot",
     "UnlimitedQueue",
+    "describe_protocol_question",
+    "load_queue_protocol",
 ]

@@ -26,6 +26,7 @@ from brokers.messages.reading.consuming.memory_budget import SharedMemoryBudget
 from brokers.messages.reading.consuming.requeue_copies import RequeueCopies, delete_copies_of_rescued_messages
 from brokers.messages.reading.delivery_limit import interrupted_reads, safety_net
 from brokers.messages.reading.delivery_limit.interrupted_reads import REQUEUED_WITHIN_MS, may_still_hold_messages
+from brokers.messages.reading.protocols.choice import ConversionError, ProtocolChoice
 from brokers.messages.reading.queues.facts import QueueInfo
 from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.messages.store import storage
@@ -68,6 +69,10 @@ class QueueLock:
         self.rescued = 0
         # While this is true, health checks attribute the queue's requeues to Warren.
         self.is_reading = True
+        self.is_automatic = False
+        # Set once a read has chosen its protocols.
+        self.protocol_choice: ProtocolChoice | None = None
+        self._info: QueueInfo | None = None
         # Whether a read under the current temporary policy ended without requeuing its messages.
         self.was_interrupted = bool(row.policy and (row.interruptions or not row.stranded))
         self._row = row
@@ -76,7 +81,6 @@ class QueueLock:
         self.copies: RequeueCopies | None = None
         self._renewed_at = clock.monotonic()
         self._recorded_ms = 0
-        self._stranded_before = row.stranded
         self._policy: safety_net.TemporaryPolicy | None = None
         self._must_keep_limit = bool(row.policy and row.interruptions)
         # Whether RabbitMQ may have sent messages that this lock's holder hasn't acked or requeued.
@@ -87,9 +91,8 @@ class QueueLock:
         return self._row.interruptions
 
     @property
-    def has_stranded_messages(self) -> bool:
-        """Whether this lock's read has left messages in a safety queue that can't be read."""
-        return self._row.stranded > self._stranded_before and self._row.guard_problem == safety_net.UNREADABLE
+    def job_id(self) -> int | None:
+        return self._row.job_id
 
     @contextmanager
     def begin_read(self, info: QueueInfo) -> Iterator[None]:
@@ -99,6 +102,7 @@ class QueueLock:
         """
         if info.facts.queue_type == "quorum":
             self.copies = self.copies or RequeueCopies(self.broker, info)
+        self._info = info
         self.holds_messages = True
         self._row.interruptions += 1
         if self._row.policy:
@@ -116,10 +120,16 @@ class QueueLock:
         self._row.interruptions = int(self._must_keep_limit)
 
     def record_failure(self, error: BrokerError) -> None:
+        """Raise ConversionError if another read can avoid the error."""
         self.was_interrupted = True
-        if self.holds_messages and interrupted_reads.is_unreadable_message_error(error):
-            error.detail = f"{error.detail.removesuffix('.')}."
-            error.remedy = f"Each attempt counts as a delivery. {interrupted_reads.UNREADABLE_ADVICE}"
+        if self._info and self.protocol_choice and self.protocol_choice.record_failure(error):
+            self.record_unknown_requeue(self._info)
+            raise ConversionError(error) from error
+
+    def record_unknown_requeue(self, info: QueueInfo) -> None:
+        """Any number of messages may have been requeued, so only a read of them all keeps the order."""
+        if info.facts.queue_type == "quorum":
+            self.record_requeued_messages(max(self.requeued_count, info.facts.ready or 0))
 
     @property
     def requeued_count(self) -> int:
@@ -294,6 +304,10 @@ class QueueLock:
             storage.restore_unconfirmed_messages(self.broker, self._row.vhost, self._row.queue)
         if self.copies is not None:
             self.copies.finish(is_requeued=not self.holds_messages)
+        if self._info and self.protocol_choice:
+            self.protocol_choice.finish(None if self.holds_messages else self._info.facts.ready)
+            if self.protocol_choice.has_missed_messages:
+                self.record_unknown_requeue(self._info)
         self.remove_temporary_policy()
         if self._row.returned or self._row.interruptions or self._row.policy or self._row.safety_queue:
             self._lease.release(**self._get_requeue_state())
@@ -352,6 +366,7 @@ def lock_idle_queue(broker: Broker, vhost: str, queue: str, lease_ms: int) -> It
     row.refresh_from_db()
     hold = QueueLock(broker, row, lease)
     hold.is_reading = False
+    hold.is_automatic = True
     try:
         # This read also marks messages as redelivered, which the next archiving must know.
         hold.in_doubt = storage.load_possible_redeliveries(broker, vhost, queue)

@@ -3,9 +3,9 @@
 import secrets
 
 from brokers.messages.errors import TapError
+from brokers.messages.reading.protocols.traffic import fetch_has_amqp10_sign_ins, get_amqp10_connections
 from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.tap.firehose import LONGEST_EXCHANGE_NAME, TapTarget
-from brokers.messages.tap.tracing import fetch_has_amqp10_sign_ins, get_amqp10_connections
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Exchange, Queue
 from brokers.rabbitmq.own_queues import TAP_PREFIX, is_own_queue

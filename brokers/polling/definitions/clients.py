@@ -115,7 +115,7 @@ def list_clients_by_queue(
     found: dict[ObjectName, set[str]] = {}
     for consumer in consumers:
         name = _get_client_name(consumer, clients)
-        if name and not name.startswith("Warren: "):
+        if name and not name.startswith("Warren: ") and not consumer.is_warrens:
             found.setdefault(ObjectName(consumer.queue.vhost, consumer.queue.name), set()).add(name)
     return {queue: tuple(sorted(names)[:_MAX_CLIENTS]) for queue, names in found.items()}
 

@@ -21,7 +21,7 @@ from brokers.polling.definitions.libraries import LibraryRecognizer
 from brokers.polling.definitions.nodes import encode_node_details
 from brokers.polling.definitions.super_streams import map_partitions_to_super_streams
 from brokers.polling.responses.channels import sum_prefetch_by_queue
-from brokers.polling.responses.protocols import detect_amqp091_only_queues
+from brokers.polling.responses.protocols import detect_amqp091_only_queues, list_consumer_protocols
 from brokers.rabbitmq.dead_letters.candidates import find_dead_letter_candidates
 from brokers.rabbitmq.dead_letters.problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letters.queues import (
@@ -206,7 +206,7 @@ def _encode_queue_details(
     unmeasured = find_queues_without_channel_statistics(declared.consumers, declared.channels)
     counted = detect_amqp091_only_queues(declared.consumers or ())
     clients = list_clients_by_queue(declared.consumers or (), declared.client_names_by_connection)
-    amqp10 = {(one.queue.vhost, one.queue.name) for one in declared.consumers or () if one.uses_amqp10}
+    protocols = list_consumer_protocols(declared.consumers or ())
     holders = find_main_holders(declared.consumers or (), declared.channels or (), declared.client_names_by_connection)
     super_streams = map_partitions_to_super_streams(declared)
     libraries = LibraryRecognizer(declared)
@@ -243,7 +243,7 @@ def _encode_queue_details(
             prefetch=limit,
             prefetch_consumers=None if limit is None else consumers,
             last_clients=clients.get(name, stored.last_clients),
-            has_amqp10_consumers=name in amqp10 or (stored.has_amqp10_consumers and name not in clients),
+            consumer_protocols=protocols.get(name, stored.consumer_protocols),
             consumers_counted=counted.get(name),
             library_pattern=library.pattern,
             spare_prefetch=library.spare_prefetch,

@@ -13,6 +13,7 @@ from brokers.metrics.counters.uncounted import UNCOUNTED, OtherProtocolCounts
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.types import Scrape
+from brokers.rabbitmq.amqp10.switching import Protocol
 from brokers.rabbitmq.management.structs import ChannelDetails, Consumer
 from brokers.registry.slots import ObjectName
 
@@ -50,6 +51,29 @@ def count_non_amqp091_traffic(answers: Scrape) -> OtherProtocolCounts:
             else:
                 left += float(value)
     return OtherProtocolCounts(*(value if math.isfinite(value) else math.nan for value in (entered, left, read)))
+
+
+def has_received_amqp10_messages(answers: Scrape) -> bool:
+    counters = (node[_RECEIVED] for node in (answers.exposed or {}).values() if _RECEIVED in node)
+    pairs = (pair for counter in counters for pair in zip(*counter, strict=True))
+    return any(float(value) > 0 and _extract_label(_PROTOCOL, labels) == b"amqp10" for labels, value in pairs)
+
+
+def list_consumer_protocols(consumers: Iterable[Consumer]) -> dict[ObjectName, tuple[str, ...]]:
+    """Return the AMQP versions of each queue's consumers, except Warren.
+
+    STOMP has 0-9-1 channels. An MQTT subscriber, or a consumer without statistics, counts as both versions.
+    """
+    found: dict[ObjectName, set[str]] = {}
+    for consumer in consumers:
+        if consumer.is_warrens:
+            continue
+        protocols = found.setdefault(ObjectName(consumer.queue.vhost, consumer.queue.name), set())
+        if not consumer.uses_amqp10:
+            protocols.add(Protocol.AMQP091.value)
+        if not consumer.channel.name:
+            protocols.add(Protocol.AMQP10.value)
+    return {name: tuple(sorted(protocols)) for name, protocols in found.items()}
 
 
 def _extract_label(label: re.Pattern[bytes], labels: bytes) -> bytes:

@@ -22,7 +22,11 @@ from brokers.polling.pacing.definitions_refresh import (
 from brokers.polling.pacing.plan_descriptions import map_metrics_to_fetch_errors
 from brokers.polling.pacing.poll_schedule import Tier
 from brokers.polling.poll_context import PollContext
-from brokers.polling.responses.protocols import count_non_amqp091_traffic, explain_missing_amqp10_and_mqtt_counts
+from brokers.polling.responses.protocols import (
+    count_non_amqp091_traffic,
+    explain_missing_amqp10_and_mqtt_counts,
+    has_received_amqp10_messages,
+)
 from brokers.polling.responses.streams import decode_stream_consumers
 from brokers.polling.responses.types import ObjectMetrics, Scrape
 from brokers.polling.snapshot import growth
@@ -30,6 +34,7 @@ from brokers.polling.snapshot.build import BuiltSnapshot, build_snapshot
 from brokers.polling.snapshot.labels import LabelCache, get_label_cache
 from brokers.polling.steps.fetch import PollResponses
 from brokers.registry import slots
+from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName, is_storable_name
 
 
@@ -55,6 +60,8 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSna
     poll.refresh = determine_refresh_urgency(
         broker.id, build_definitions_fingerprint(built, answers, labels), poll.began_ms
     )
+    if not broker.has_had_amqp10 and has_received_amqp10_messages(answers):
+        Broker.objects.filter(id=broker.id).update(has_had_amqp10=True)
     facts = derived_columns.PollInputs(
         reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers), streams.positions
     )

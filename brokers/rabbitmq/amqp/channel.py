@@ -22,7 +22,10 @@ _PUBLISH = (60, 40)
 
 @dataclass(slots=True)
 class Delivery:
-    """A delivered message. `properties` holds the raw content header, starting at the property flags."""
+    """A delivered message. `properties` holds the raw content header, starting at the property flags.
+
+    `obstacle` says why the message must stay in its queue: a handler might not get the same message from this form.
+    """
 
     tag: int
     redelivered: bool
@@ -30,6 +33,7 @@ class Delivery:
     routing_key: bytes
     properties: bytes = b""
     body: bytes = b""
+    obstacle: str = ""
 
     @property
     def size(self) -> int:
@@ -92,7 +96,7 @@ class Channel:
         self.error: BrokerError | None = None
         # The broker's error text, if it closed the channel because a publish was not permitted.
         self.publish_refusal = b""
-        self.published = self.received = 0
+        self.published = 0
         self._transacted = False
         self._content: Delivery | ReturnedMessage | None = None
         self._got = False
@@ -320,7 +324,7 @@ class Channel:
             return
         handle = self.on_delivery or self.deliveries.append
         handle(content)
-        self.received += 1
+        self.connection.received += 1
         if self._got:
             self._got = False
             self.connection.store_reply(f.BASIC_GET_OK, b"")

@@ -70,7 +70,8 @@ class Connection(FrameTransport):
         super().__init__(sock, address.host_and_port, timeout)
         self.longest_heartbeat_s = _HEARTBEAT_S
         self.extra_properties: Table = ()
-        self._address = address
+        self.address = address
+        self.name = ""
         # Set once the connection is open, if its token must be renewed.
         self._tokens: TokenCache | None = None
         self._token = ""
@@ -120,8 +121,6 @@ class Connection(FrameTransport):
         number = max(self.takers, default=0) + 1
         closed = self._list_closed_channels() if number > self._channel_max else []
         channel = Channel(self, closed[0].number if closed else number)
-        # Keep the total of `count_deliveries`.
-        channel.received = closed[0].received if closed else 0
         self.takers[channel.number] = channel
         channel.call(f.CHANNEL_OPEN, b"\x00", f.CHANNEL_OPEN_OK)
         return channel
@@ -142,17 +141,14 @@ class Connection(FrameTransport):
     def _list_closed_channels(self) -> list[Channel]:
         return [each for each in self.takers.values() if isinstance(each, Channel) and each.error is not None]
 
-    def count_deliveries(self) -> int:
-        """Return how many messages have been received on all channels."""
-        return sum(channel.received for channel in self.takers.values() if isinstance(channel, Channel))
-
     def open(self, name: str) -> float:
         """Sign in, then verify that this connection and the management API lead to the same broker.
 
         Return how long the verification took, in seconds. Raises BrokerError.
         """
+        self.name = name
         return sign_in_and_verify_broker(
-            self._address, self._socket, partial(self._perform_handshake, name), self, self.timeout
+            self.address, self._socket, partial(self._perform_handshake, name), self, self.timeout
         )
 
     def declare_exclusive_queue(self, name: str, arguments: Table = ()) -> None:
@@ -170,7 +166,7 @@ class Connection(FrameTransport):
         channel.close()
 
     def _perform_handshake(self, name: str, nonce: str) -> None:
-        login = choose_sasl_login(self._address, self._send_protocol_header())
+        login = choose_sasl_login(self.address, self._send_protocol_header())
         sign_in = (
             f.encode_shortstr(login.mechanism.encode()) + f.encode_longstr(login.response) + f.encode_shortstr(b"en_US")
         )
@@ -185,7 +181,7 @@ class Connection(FrameTransport):
             limits = self._wait_for_method(f.CONNECTION_TUNE)
         except BrokerError as error:
             if error.status == 403 or (isinstance(error, UnreachableError) and error.kind is ErrorKind.RESET):
-                raise build_login_refused_error(self._address, login, error.detail) from error
+                raise build_login_refused_error(self.address, login, error.detail) from error
             raise
         channels, frame_max, heartbeat = struct.unpack(">HIH", limits)
         self._channel_max = channels or _CHANNEL_MAX
@@ -193,17 +189,18 @@ class Connection(FrameTransport):
         beats = min(heartbeat or self.longest_heartbeat_s, self.longest_heartbeat_s)
         self.write(f.build_method_frame(0, f.CONNECTION_TUNE_OK, struct.pack(">HIH", channels, self.frame_max, beats)))
         self.heartbeat = float(beats)
+        self.heartbeat_every_s = beats / 2
         self.write(
-            f.build_method_frame(0, f.CONNECTION_OPEN, f.encode_shortstr(self._address.vhost.encode()) + b"\x00\x00")
+            f.build_method_frame(0, f.CONNECTION_OPEN, f.encode_shortstr(self.address.vhost.encode()) + b"\x00\x00")
         )
         try:
             self._wait_for_method(f.CONNECTION_OPEN_OK)
         except BrokerError as error:
             if error.status in {530, 403, 404}:
-                vhost, user_name = self._address.vhost, self._address.username
+                vhost, user_name = self.address.vhost, self.address.username
                 raise build_vhost_refused_error(self.where, vhost, user_name, error.detail) from error
             raise
-        client = self._address.endpoint.oauth_client
+        client = self.address.endpoint.oauth_client
         if login.token and client:
             self._token, self._tokens = login.token, get_token_cache(client)
 
@@ -213,10 +210,10 @@ class Connection(FrameTransport):
         try:
             start = self._wait_for_method(f.CONNECTION_START)
         except ClosedError as error:
-            if self._address.tls is None:
+            if self.address.tls is None:
                 raise
             raise build_tls_disconnect_error(
-                self.where, has_certificate=bool(self._address.endpoint.client_cert_pem)
+                self.where, has_certificate=bool(self.address.endpoint.client_cert_pem)
             ) from error
         # Two version bytes, the server's properties, and then the mechanisms.
         at = 6 + int.from_bytes(start[2:6], "big")
@@ -228,6 +225,9 @@ class Connection(FrameTransport):
 
         If the connection has already failed, only close the socket.
         """
+        if companion := self.companion:
+            self.companion = None
+            companion.close()
         if self.error is None:
             self.timeout = min(self.timeout, 5.0)
             # Ignore errors, because every reply that matters has already arrived.

@@ -1,7 +1,8 @@
 """Encodes, decodes and edits message properties, such as the content type, headers and delivery mode.
 
 Throughout Warren, `properties: bytes` is the wire format: two bytes of property flags, followed by the values of the
-properties that are present.
+properties that are present. A message that was read over AMQP 1.0 has one more, which RabbitMQ never sends: see
+`amqp10.message`.
 """
 
 import struct
@@ -48,26 +49,29 @@ class Properties:
     user_id: bytes | None = None
     app_id: bytes | None = None
     cluster_id: bytes | None = None
+    # The sections of an AMQP 1.0 message, which take up the remaining bytes.
+    amqp10: bytes | None = None
 
 
-# The size of each property in bytes. 0 marks a length-prefixed string and -1 marks the header table.
+# The size of each property in bytes. 0 marks a length-prefixed string.
 _TABLE: Final = -1
-_SIZES: Final = {"headers": _TABLE, "delivery_mode": 1, "priority": 1, "timestamp": 8}
+_REST: Final = -2
+_SIZES: Final = {"amqp10": _REST, "headers": _TABLE, "delivery_mode": 1, "priority": 1, "timestamp": 8}
 _FLAGS: Final = {name: 1 << (15 - place) for place, name in enumerate(Properties.__slots__)}
 _NAMES: Final = frozenset(_FLAGS)
 _HEADERS: Final = _FLAGS["headers"]
+_ORIGINAL: Final = _FLAGS["amqp10"]
 _LENGTH: Final = struct.Struct(">I")
 
 
 def decode_properties(data: bytes) -> Properties:
-    """Decode a message's properties. Raises `CodecError`.
-
-    Like RabbitMQ, this ignores the two lowest bits of the property flags.
-    """
+    """Decode a message's properties. Raises `CodecError`."""
     values: dict[str, Any] = {}
     for name, size, start, stop in _locate_properties(data):
         if size == _TABLE:
             values[name] = decode_table(data[start + 4 : stop])
+        elif size == _REST:
+            values[name] = data[start:]
         else:
             values[name] = int.from_bytes(data[start:stop], "big") if size else data[start + 1 : stop]
     return Properties(**values)
@@ -124,9 +128,33 @@ def split_properties(data: bytes) -> tuple[Mapping[str, bytes], Sequence[tuple[b
     for name, size, start, stop in _locate_properties(data):
         if size == _TABLE:
             headers = entries.list_raw_values(data, start + 4, stop)
-        else:
+        elif size != _REST:
             values[name] = data[start:stop] if size else data[start + 1 : stop]
     return values, headers
+
+
+def join_properties(values: Mapping[str, bytes], table: bytes, original: bytes) -> bytes:
+    """Return the properties of an AMQP 1.0 message. The values are as in `split_properties`."""
+    flags = _combine_flags(frozenset(values)) | _ORIGINAL | (_HEADERS if table else 0)
+    parts = [flags.to_bytes(2)]
+    for name, size in _list_present_properties(flags & ~_ORIGINAL):
+        if size == _TABLE:
+            parts += (_LENGTH.pack(len(table)), table)
+        else:
+            parts.append(values[name] if size else b"%c%b" % (len(values[name]), values[name]))
+    parts.append(original)
+    return b"".join(parts)
+
+
+def get_original(data: bytes) -> bytes:
+    """Return the sections of a message that was read over AMQP 1.0, or else empty bytes. Raises `CodecError`."""
+    if len(data) < 2 or not data[1] & _ORIGINAL:
+        return b""
+    return next((data[start:] for _, size, start, _ in _locate_properties(data) if size == _REST), b"")
+
+
+def replace_original(data: bytes, original: bytes) -> bytes:
+    return data.removesuffix(get_original(data)) + original
 
 
 def edit_properties(
@@ -205,7 +233,7 @@ def replace_headers(data: bytes, table: bytes, drop: frozenset[str] = frozenset(
     return b"".join(parts)
 
 
-@lru_cache(maxsize=16)
+@lru_cache(maxsize=256)
 def _combine_flags(names: frozenset[str]) -> int:
     return sum(_FLAGS[name] for name in names)
 
@@ -238,7 +266,10 @@ def _locate_properties(data: bytes) -> tuple[tuple[str, int, int, int], ...]:
         if at > end:
             raise CodecError(f"The message's properties are cut off within {name}.")
         segments.append((name, size, start, at))
-    if at != end:
+    # RabbitMQ passes on the two lowest flags, so only the remaining bytes show that there are sections.
+    if at < end and data[1] & _ORIGINAL:
+        segments.append(("amqp10", _REST, at, end))
+    elif at != end:
         raise CodecError("The message's properties are longer than their flags specify.")
     return tuple(segments)
 
@@ -248,6 +279,8 @@ def _encode_property(name: str, value: Any) -> bytes:
     if size == _TABLE:
         table = encode_table(value)
         return _LENGTH.pack(len(table)) + table
+    if size == _REST:
+        return bytes(value)
     if size:
         if not 0 <= value < 1 << 8 * size:
             raise CodecError(f"The property {name} must be between 0 and {(1 << 8 * size) - 1}, not {value}.")

@@ -2,7 +2,7 @@
 
 The JSON object has the keys `exchange`, `routing_key`, `properties`, `headers`, `body` and `body_encoding`. A header
 looks like `"x-try": {"type": "int32", "value": 3}`. Text that is not valid UTF-8 is written as `{"base64": "…"}`. A
-round trip through JSON preserves every byte.
+round trip through JSON preserves every byte. `properties.amqp10` has an AMQP 1.0 message's sections in Base64.
 """
 
 import base64
@@ -47,7 +47,9 @@ def message_to_json(message: RawMessage) -> dict[str, Any]:
     properties: dict[str, Any] = {}
     for name in _NAMES:
         value = getattr(decoded, name)
-        if value is not None and name != "headers":
+        if name == "amqp10" and value is not None:
+            properties[name] = base64.b64encode(value).decode()
+        elif value is not None and name != "headers":
             properties[name] = value if name in _NUMBERS else text_to_json(value)
     if decoded.headers == ():  # an empty table is encoded differently from no table
         properties["headers"] = {}
@@ -114,6 +116,8 @@ def _parse_property(name: str, value: object) -> object:
     where = f"properties.{name}"
     if name == "headers":
         return table_from_json(value, where)
+    if name == "amqp10":
+        return text_from_json({"base64": value}, where)
     if name in _NUMBERS:
         if isinstance(value, bool) or not isinstance(value, int):
             raise InvalidMessageError(f"{where} must be a whole number.")

@@ -21,7 +21,8 @@ _MOST_READ = 4 << 20
 class Transport(ABC):
     """Sends and receives bytes on a socket.
 
-    `blocked` holds the broker's reason while it is blocking publishers.
+    `blocked` holds the broker's reason while it is blocking publishers. A `companion` is a connection of the other
+    protocol that shares this one's I/O, errors and lifetime.
     """
 
     heartbeat_frame: ClassVar[bytes]
@@ -30,14 +31,29 @@ class Transport(ABC):
         self.where = where
         self.timeout = timeout
         self.frame_max = FRAME_MAX
-        # The heartbeat interval in seconds, or 0 if none was negotiated.
+        # The broker's heartbeat interval in seconds, or 0 if none was negotiated, and Warren's own.
         self.heartbeat = 0.0
-        self.blocked = ""
+        self.heartbeat_every_s = 0.0
+        self.companion: Transport | None = None
+        self.received = 0
+        self._blocked = ""
         self.error: BrokerError | None = None
         self._socket = sock
         self._in = b""
         self._out: list[bytes] = []
         self._sent_at = self._heard_at = clock.monotonic()
+
+    @property
+    def blocked(self) -> str:
+        return self._blocked or (self.companion.blocked if self.companion else "")
+
+    @blocked.setter
+    def blocked(self, reason: str) -> None:
+        self._blocked = reason
+
+    def count_deliveries(self) -> int:
+        """Return how many messages have been received."""
+        return self.received + (self.companion.received if self.companion else 0)
 
     def fileno(self) -> int:
         """Return the socket's file descriptor, for use with `select.poll`."""
@@ -87,13 +103,23 @@ class Transport(ABC):
         self._handle_heartbeats()
         if self.error is not None:
             raise self.error
-        return self._heard_at != heard_at
+        try:
+            return (self.companion is not None and self.companion.process_io()) or self._heard_at != heard_at
+        except BrokerError as error:
+            self.error = error
+            raise
+
+    @abstractmethod
+    def close(self) -> None:
+        """Close the connection gracefully."""
 
     def abort(self) -> None:
         """Close the socket without a closing handshake. The broker requeues unacknowledged messages."""
         if self.error is None:
             self.error = build_connection_lost_error(self.where, "Warren closed the connection")
         self._socket.close()
+        if self.companion:
+            self.companion.abort()
 
     def _read_available(self) -> None:
         """Read and dispatch the data that is available without blocking."""
@@ -124,7 +150,7 @@ class Transport(ABC):
         if not self.heartbeat:
             return
         now = clock.monotonic()
-        if now - self._sent_at > self.heartbeat / 2 and not self._out:
+        if now - self._sent_at > self.heartbeat_every_s and not self._out:
             self.write(self.heartbeat_frame)
             self.flush()
         if now - self._heard_at > self.heartbeat * 2.5:
@@ -154,7 +180,7 @@ def wait_for_io(connections: Iterable[Transport], timeout: float) -> None:
     if any(heard) or timeout <= 0:
         return
     poll = select.poll()
-    for wire in wires:
+    for wire in [*wires, *(wire.companion for wire in wires if wire.companion)]:
         poll.register(wire, select.POLLIN | (select.POLLOUT if wire.has_pending_writes() else 0))
     if poll.poll(timeout * 1000):
         for wire in wires:

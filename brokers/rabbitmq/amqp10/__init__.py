@@ -1,1 +1,1 @@
-"""A minimal AMQP 1.0 client for sending test messages. RabbitMQ supports AMQP 1.0 natively since 4.0."""
+"""An AMQP 1.0 client for RabbitMQ 4.0 and later, which leaves messages as bytes."""

@@ -241,6 +241,10 @@ class QueueRef(ApiStruct, frozen=True, kw_only=True):
 
 # An automatic scan's connection is too short-lived for RabbitMQ to list it, so only this tag identifies its consumer.
 AUTO_SCAN_TAG = "warren-automatic-scan"
+# An AMQP 1.0 consumer's tag is its link's handle. Applications count from 0, and Warren uses the two highest.
+OWN_HANDLE = 254
+AUTO_SCAN_HANDLE = 255
+_TAGS_BY_HANDLE = {str(OWN_HANDLE): "warren-amqp-1.0", str(AUTO_SCAN_HANDLE): AUTO_SCAN_TAG}
 
 
 class Consumer(ApiStruct, frozen=True, kw_only=True):
@@ -257,6 +261,10 @@ class Consumer(ApiStruct, frozen=True, kw_only=True):
     exclusive: bool | None = None
     prefetch_count: int | None = None
     arguments: MaybeDict = None
+
+    def __post_init__(self) -> None:
+        if self.consumer_tag in _TAGS_BY_HANDLE and not self.channel.name:
+            msgspec.structs.force_setattr(self, "consumer_tag", _TAGS_BY_HANDLE[self.consumer_tag])
 
     @property
     def is_warrens(self) -> bool:

@@ -83,6 +83,7 @@ _LABELS: Final = {
     "letters.erase_message": "Erase a message",
     "letters.erase": "Erase message copies",
     "letters.answer_retries": "Record how a consumer retries",
+    "letters.set_protocol": "Set message protocol",
     "letters.disable_undo": "Continue without undo",
     "letters.replay": "Replay messages",
     "letters.save_header_edit": "Save header edit",

@@ -19,7 +19,7 @@ _AS_SENT = "%!$&'()*+,;=:@/-._~"
 _QUEUE = re.compile(rf"{re.escape(API_ROOT)}/brokers/([^/]+)/queues/(.+)", re.DOTALL)
 # What can follow a queue's name: see dashboard.messages.api.messages.
 _OF_A_QUEUE = re.compile(
-    r"(.+?/.+?)(/dead-letter-override|/limit-policy|/messages(?:/take|/plan)?|/publish|"
+    r"(.+?/.+?)(/dead-letter-override|/limit-policy|/messages(?:/take|/plan)?|/protocol|/publish|"
     r"/scan(?:/messages|/values|/export|/plan|/cancel)?"
     r"|/failure-groups/\w+(?:/notes|/resolution)?)",
     re.DOTALL,

@@ -56,7 +56,7 @@ def _serialize_message(message: PeekedMessage, left: int, encoding: str, truncat
 
 
 def _serialize_properties(properties: Properties) -> dict[str, Any]:
-    named = {name: getattr(properties, name) for name in Properties.__slots__}
+    named = {name: getattr(properties, name) for name in Properties.__slots__ if name != "amqp10"}
     if properties.headers is not None:
         named["headers"] = _serialize_table(properties.headers)
     return {

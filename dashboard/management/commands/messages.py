@@ -19,7 +19,6 @@ from brokers.messages.files.spool import Spool
 from brokers.messages.reading.consuming.memory_budget import REORDERED
 from brokers.messages.reading.peek.report import PeekedMessage
 from brokers.messages.reading.peek.streams import InvalidOffsetError, parse_stream_offset
-from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.reading.queues.planning import PeekMethod
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.sending.publishing.publisher import PublishStatus
@@ -113,8 +112,6 @@ class _LocalTransport:
         notes = [describe_new_copies(report.safety_copies)]
         if not report.archived:
             notes.append(describe_collected(queue[0].pk, options.vhost, options.queue, PEEK_ADVICE))
-        else:
-            notes.append(describe_amqp10_loss(queue[0].pk, options.vhost, options.queue))
         if not report.order_kept and not report.fewer:
             notes.append(REORDERED)
         return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)

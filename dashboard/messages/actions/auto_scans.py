@@ -110,7 +110,6 @@ def save_rule(
     *,
     allow_policy: bool = False,
     accepted: Collection[QueueKey] = (),
-    accepts_amqp10: bool = False,
 ) -> RuleChange:
     """Save a rule from `load_rule`, after checking `queues` on the broker.
 
@@ -134,11 +133,7 @@ def save_rule(
         done.detail = "Replaced the rule with the same patterns." if same else "Added the rule."
         if rule.raise_delivery_counts:
             done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
-        if collects and accepts_amqp10:
-            done.detail += " Accepted that AMQP 1.0 messages lose fields."
     _set_up_queues(actor, saved, checked, accepted)
-    for queue in checked if accepts_amqp10 else ():
-        saved.collected.filter(vhost=queue.vhost, queue=queue.name).update(accepts_amqp10=bool(queue.amqp10_warning))
     if collects:
         start_collecting(rule.broker_id)
     return RuleChange(checked, stopped)

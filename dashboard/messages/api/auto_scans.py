@@ -27,7 +27,7 @@ router = Router(tags=["dead letters"])
 
 
 _Mode = Literal["scan", "collect"]
-_LOST_FIELDS = "Names the fields that collecting loses if AMQP 1.0 clients use a queue."
+_QUESTION = "What to answer at `/protocol` before Warren can collect a queue’s messages unchanged."
 _PUT_BACK = "Start a Put back job for each queue that is no longer collected."
 
 
@@ -72,7 +72,7 @@ class PreviewedQueue(Schema):
         description="Who else reads the queue. Collecting then requires `accept_other_readers`."
     )
     unknown_readers: str | None = Field(description="Why Warren can miss other readers.")
-    warning: str | None = Field(description=_LOST_FIELDS)
+    warning: str | None = Field(description=_QUESTION)
     scan: ModeVerdict
     collect: ModeVerdict
 
@@ -123,7 +123,7 @@ class SavedAutoScanRule(Schema):
     exclude: Exclude
     raise_delivery_counts: bool
     mode: _Mode
-    warning: str | None = Field(None, description=f"{_LOST_FIELDS} Only set when the rule is saved.")
+    warning: str | None = Field(None, description=f"{_QUESTION} Only set when the rule is saved.")
 
 
 class AutoScannedQueue(Schema):
@@ -177,7 +177,7 @@ def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[SavedAutoSca
         _put_back(actor, broker, change.stopped)
     saved = _serialize_rule(rule)
     if saved.mode == "collect":
-        saved.warning = next((one.amqp10_warning for one in change.checked if one.amqp10_warning), None)
+        saved.warning = next((one.protocol_question for one in change.checked if one.protocol_question), None)
     return Status(HTTPStatus.CREATED, saved)
 
 
@@ -246,7 +246,7 @@ def preview_rule(request: HttpRequest, query: Query[RulePatterns]) -> AutoScanRu
             raises_delivery_counts=one.raises_counts,
             other_reader=one.other_reader or None,
             unknown_readers=one.unknown_readers or None,
-            warning=one.amqp10_warning or None,
+            warning=one.protocol_question or None,
             scan=_serialize_verdict(one.scan),
             collect=_serialize_verdict(one.collect),
         )

@@ -149,6 +149,18 @@ class Take(StrictSchema):
     count: Count = Field(strict=True, ge=1, le=MAX_ARCHIVE_COUNT)
 
 
+class QueueProtocol(StrictSchema):
+    """A user's answers about a queue's messages."""
+
+    protocol: Literal["0-9-1", "1.0"] | None = Field(
+        None, description="The consumers' AMQP version, or null to detect it."
+    )
+    accept_differences: bool = Field(
+        default=False,
+        description="Also move MQTT 5 messages, and send AMQP 1.0 messages to RabbitMQ 3. Both lose fields.",
+    )
+
+
 class Taken(Schema):
     """The archived messages."""
 
@@ -158,7 +170,7 @@ class Taken(Schema):
     )
     doubtful: int = Field(description="The `ids` that may be duplicates because of a crash.")
     fewer: str
-    warning: str = Field(description="Names the fields that are lost if AMQP 1.0 clients use the queue.")
+    warning: str = Field(description="Why messages stayed in the queue, if archiving could have changed them.")
 
 
 class Publish(Confirmable):

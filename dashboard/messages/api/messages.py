@@ -13,7 +13,6 @@ from brokers.messages.jobs.archive import archiving
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
 from brokers.messages.reading.peek.streams import InvalidOffsetError, parse_stream_offset
-from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.sending.publishing.publisher import PublishOutcome as Told
 from brokers.messages.sending.publishing.publisher import PublishStatus
@@ -38,6 +37,7 @@ from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.put_back import put_back_and_wait
+from dashboard.messages.actions.queue_protocol import set_queue_protocol
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.api import message_schemas as shapes
 from dashboard.messages.api.cross_site import reject_cross_site_request
@@ -132,8 +132,24 @@ def archive_queue_messages(
         again=archived.again,
         doubtful=archived.doubtful,
         fewer=archived.fewer,
-        warning=describe_amqp10_loss(broker.pk, place, queue),
+        warning=archived.obstacle,
     )
+
+
+@router.put(
+    f"{_QUEUE}/protocol",
+    operation_id="set_queue_protocol",
+    response=shapes.QueueProtocol,
+    summary="Set the message protocol",
+)
+def set_message_protocol(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.QueueProtocol
+) -> shapes.QueueProtocol:
+    """Name the protocol of the consumers that Warren can't detect. Requires the permission to replay."""
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
+    actor = get_api_actor(request)
+    set_queue_protocol(actor, broker, place, queue, body.protocol or "", accepts_differences=body.accept_differences)
+    return body
 
 
 @router.delete(

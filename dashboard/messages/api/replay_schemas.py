@@ -143,9 +143,7 @@ class ReplayItem(Schema):
 class StartedReplay(ReplayItem):
     """A replay that was just started."""
 
-    warnings: list[str] = Field(
-        description="AMQP 1.0 fields that can be lost, and how unclear values were read. A dry run finds more risks."
-    )
+    warnings: list[str] = Field(description="How unclear values were read. A dry run finds more risks.")
     collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
 
 

@@ -13,7 +13,6 @@ from ninja import Query, Router, Status
 from brokers.core.units.quantities import find_decimal_warning
 from brokers.jobs.models import Job
 from brokers.messages.ledger.ledger import MessageOutcome
-from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import build_download_response
 from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
@@ -99,8 +98,6 @@ def start_replay(
     spec = replay.spec
     note = describe_omitted_by_replay(replay.broker.pk, spec)
     job = replays.start_audited_replay(authorize_replay(actor, replay, "start"), replay, body.to_consent())
-    if not spec.from_archive and (loss := describe_amqp10_loss(replay.broker.pk, spec.vhost, spec.queue)):
-        warnings.append(loss)
     started = describe_started_job(request, response, job)
     return Status(HTTPStatus.CREATED, StartedReplay(**dict(started), warnings=warnings, collected_note=note))
 

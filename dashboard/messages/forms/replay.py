@@ -177,11 +177,6 @@ class ReplayForm(Form):
             if (match := _RETRIES_FIELD.fullmatch(name)) and value in _RETRY_ANSWERS
         }
 
-    @property
-    def has_open_questions(self) -> bool:
-        """The preview has a hidden field for each answer that it needs."""
-        return any(name.removeprefix("asks.") not in self.data for name in self.data)
-
     def clean(self) -> None:
         values = self.cleaned_data
         if values["header_value"] and not values["header"]:

@@ -18,9 +18,9 @@ from brokers.messages.follow.status import PAUSED
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.followed.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue, FollowMode
+from brokers.messages.models import describe_protocol_question
 from brokers.messages.reading.delivery_limit.permanent_policy import CANNOT_APPLY, plan_limit_policy
 from brokers.messages.reading.queues import facts
-from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError
 from brokers.registry.details import decode_queue_detail
@@ -59,7 +59,7 @@ class QueuePreview:
     # Which other readers Warren can't detect, and why.
     unknown_readers: str = ""
     limits: str = ""
-    amqp10_warning: str = ""
+    protocol_question: str = ""
 
     @property
     def other_reader(self) -> str:
@@ -164,7 +164,7 @@ class _Checker:
             readers=find_readers(self._session, row, info),
             unknown_readers=self._describe_unknown_readers(info),
             limits=monitor.describe_limits(info),
-            amqp10_warning=describe_amqp10_loss(self._broker.pk, vhost, name),
+            protocol_question=describe_protocol_question(self._broker.pk, vhost, name),
         )
 
     def _describe_unknown_readers(self, info: facts.QueueInfo) -> str:

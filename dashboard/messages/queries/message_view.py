@@ -22,6 +22,8 @@ from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
+from brokers.rabbitmq.amqp10.field_names import list_named_fields
+from brokers.rabbitmq.amqp10.sections import is_transient
 from brokers.rabbitmq.dead_letters.deaths import Origin, parse_deaths
 
 # The number of body characters shown. The download has the full body.
@@ -112,7 +114,9 @@ def build_message_view(
     message, body, failure = content.masked_message, content.body, content.failure_group
     try:
         properties = decode_properties(message.properties)
+        headers, named = _render_fields(message.properties, properties)
     except CodecError:
+        headers, named = (), ()
         properties, note = Properties(), note or "The message properties can't be read."
     origin = content.origin
     markup, cut = render_body(body)
@@ -131,8 +135,8 @@ def build_message_view(
         body=markup,
         cut=cut,
         remark=body.remark,
-        headers=tuple(_render_headers(properties.headers)),
-        properties=tuple(_render_properties(properties)),
+        headers=headers,
+        properties=named,
         way=(*_build_history_events(properties, origin), end),
         download=build_download_url(content.export()) if _is_small_enough_to_embed_in_page(message) else "",
         archive_id=archive_id,
@@ -207,6 +211,24 @@ def _summarize_properties(properties: Properties, size: int) -> Iterator[str]:
     yield "persistent" if properties.delivery_mode == 2 else "transient"
     if properties.message_id:
         yield f"message-id {_decode_text(properties.message_id)}"
+
+
+def _render_fields(
+    encoded: bytes, properties: Properties
+) -> tuple[tuple[Header, ...], tuple[tuple[str, SafeString], ...]]:
+    """Return the headers and the properties. Raises CodecError."""
+    if properties.amqp10 is None:
+        return tuple(_render_headers(properties.headers)), tuple(_render_properties(properties))
+    headers = []
+    named = []
+    for section, name, kind, field in list_named_fields(encoded):
+        value = _render_masked_text(_format_header_value(field_to_json(field)["value"]))
+        if section in {"header", "properties"}:
+            named.append((name, value))
+        else:
+            headers.append(Header(name, f"{kind} in {section}", value))
+    added = tuple(header for header in properties.headers or () if is_transient(header[0]))
+    return (*headers, *_render_headers(added)), tuple(named)
 
 
 def _render_headers(table: Table | None) -> Iterator[Header]:

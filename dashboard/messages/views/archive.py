@@ -16,7 +16,6 @@ from brokers.jobs.services import JobError
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.index.store import ScanUnavailableError
 from brokers.messages.ledger.spec import ArchiveSpec
-from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.sending.undo.availability import UndoOffer
 from brokers.messages.store.contents import read_content
 from brokers.messages.store.notes import count_restored_messages
@@ -43,7 +42,6 @@ from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.queries.archive_rows import ArchiveListing
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
-from dashboard.messages.views.amqp10 import require_amqp10_consent
 from dashboard.messages.views.message_export import download_one_message
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.messages.views.selection_actions import render_action_error
@@ -90,7 +88,6 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     back_url = next_url or build_dead_letters_url(broker.pk, queue.vhost, queue.name)
     try:
         if shown:
-            require_amqp10_consent(request, broker.pk, queue.vhost, queue.name)
             job = start_audited_replay(access, move, NO_CONSENT)
             return redirect(next_url or reverse("pages:replay", args=[job.pk]))
         with convert_broker_errors(actor.rights, broker):
@@ -101,7 +98,6 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     if not count:
         return render_action_error(request, "Archive", "The queue has no ready messages.", back_url)
     context = {"broker": broker, "queue": queue, "count": count, "facts": [("Queue", queue.name)], "back_url": back_url}
-    context["amqp10_warning"] = describe_amqp10_loss(broker.pk, queue.vhost, queue.name)
     return render(request, "messages/move_to_archive.html", context)
 
 

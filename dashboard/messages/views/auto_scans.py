@@ -35,7 +35,6 @@ from dashboard.messages.actions.retention import preview_shorter_retention, shor
 from dashboard.messages.forms.auto_scans import AutoScanRuleForm
 from dashboard.messages.queries.auto_scan_preview import QueueKey, QueuePreview
 from dashboard.messages.queries.auto_scans import list_covered_queues
-from dashboard.messages.views.amqp10 import require_amqp10_consent
 
 
 def build_auto_scans_context(request: HttpRequest) -> dict[str, Any]:
@@ -67,15 +66,12 @@ def add_rule(request: HttpRequest) -> HttpResponse:
     rule.mode = values["mode"] or rule.mode
     rule.raise_delivery_counts = values["raise_delivery_counts"]
     try:
-        for key in values["collect_queues"] if rule.mode == FollowMode.COLLECT else ():
-            require_amqp10_consent(request, rule.broker_id, *key)
         change = acting.save_rule(
             get_request_actor(request),
             rule,
             values[f"{rule.mode}_queues"],
             allow_policy=values[f"{rule.mode}_policy"],
             accepted=values["accepted_queues"],
-            accepts_amqp10="accept_amqp10" in request.POST,
         )
     except ActionRefusedError as error:
         return _render_choice(request, rule, rule.mode, str(error))
@@ -193,7 +189,6 @@ def _describe_mode(
         "allows_policy": bool(request.POST.get(f"{mode}_policy") or (rule.only_queue and not was_submitted)),
         "shared_keys": json.dumps(shared) if shared else "",
         "unknown_readers": working[0].unknown_readers if working else "",
-        "amqp10_warning": max((queue.amqp10_warning for queue in working), default=""),
         "has_ttl": any(queue.ttl_ms is not None for queue in working),
         "keys": json.dumps([queue.key for queue in (working if mode is FollowMode.COLLECT else queues)]),
     }

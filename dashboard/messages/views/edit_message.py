@@ -19,7 +19,6 @@ from brokers.messages.index.segments import find_message
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.ledger.spec import ReplaySpec
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.sending.preparing.route_lookup import count_by_source_queue
 from brokers.messages.sending.undo.availability import check_undo
 from brokers.messages.store.contents import read_content
@@ -50,7 +49,6 @@ from dashboard.messages.forms.edit_message import EditMessageForm
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.selected import find_selected_messages, read_param
-from dashboard.messages.views.amqp10 import require_amqp10_consent
 
 _TITLE = "Edit and replay"
 _NAMING_PROPERTIES = {"message_id": "Message ID", "correlation_id": "Correlation ID", "type": "Type"}
@@ -95,8 +93,6 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         keeps_key = form.cleaned_data["keep_routing_key"]
         try:
             replay = build_edit_request(broker, original, form.message, form.route, keep_routing_key=keeps_key)
-            if not original.is_archived:
-                require_amqp10_consent(request, broker.pk, vhost, original.queue)
             if form.cleaned_data["remove_original"]:
                 _require_promised_undo(request, replay)
                 return redirect("pages:replay", start_audited_replay(access, replay, NO_CONSENT).pk)
@@ -118,7 +114,6 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         "undo": build_undo_notice(rights, check_undo()),
         "problem": problem,
         "prompt": prompt,
-        "amqp10_warning": "" if original.is_archived else describe_amqp10_loss(broker.pk, vhost, original.queue),
         "back_url": back_url,
         "queues": list_target_queue_names(broker.pk, vhost, original.queue),
         "saved_edits": load_header_edits(broker, vhost, original.queue).items(),

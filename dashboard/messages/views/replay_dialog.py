@@ -85,7 +85,6 @@ class _ReplayDialog:
         self.preview: ReplayPreview | None = None
         self.is_loading = False
         self.listener_queue = ""
-        self.lacks_answer = False
         self.hint = ""
         self.problem = ""
 
@@ -195,13 +194,12 @@ class _ReplayDialog:
             self.hint = "Enter a queue name."
         elif self.source.is_free_to_read and self._request.method == "GET":
             self.is_loading = True
-        elif self._step == "start" and "confirmation" in self._request.POST and not self.form.has_open_questions:
+        elif self._step == "start" and "confirmation" in self._request.POST:
             try:
                 return self._start(replay)
             except ConfirmationRequiredError as error:
                 self.preview = self._build_preview(replay, error.reason)
         else:
-            self.lacks_answer = self._step == "start" and self.form.has_open_questions
             self.preview = self._build_preview(replay)
         return None
 

@@ -25,11 +25,11 @@ from brokers.messages.index.segments import find_message
 from brokers.messages.index.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.spec import ArchiveSpec
+from brokers.messages.models import describe_protocol_question
 from brokers.messages.reading.lock_cleanup import find_leftover_temporary_policy
 from brokers.messages.reading.peek.filtering import PeekFilter, Scan, group_peeked_messages
 from brokers.messages.reading.peek.streams import parse_stream_offset
 from brokers.messages.reading.queue_lock import get_read_progress
-from brokers.messages.reading.queues.amqp10_use import describe_amqp10_loss
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
@@ -54,7 +54,6 @@ from dashboard.messages.queries.peek_callout import (
     parse_message_count,
     parse_peek_count,
 )
-from dashboard.messages.views.amqp10 import require_amqp10_consent
 from dashboard.messages.views.message_export import download_one_message
 from dashboard.messages.views.scans import get_queue_or_404, render_dead_letter_queue_page
 from dashboard.queues.views.header import build_header_context
@@ -170,7 +169,6 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
         raise ActionRefusedError(
             "Archiving takes the first messages, whatever they contain. Clear the text filter first."
         )
-    require_amqp10_consent(request, broker.pk, queue.vhost, queue.name)
     actor = get_request_actor(request)
     if count > _ARCHIVE_AT_ONCE:
         check_no_active_replay(broker, queue.vhost, queue.name)
@@ -234,10 +232,8 @@ def _render_messages_tab(
         "may_purge": get_request_rights(request).has_permission(Permission.PURGE, broker.pk, queue.vhost),
         "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
         "replay_off": replay_off,
+        "protocol_question": describe_protocol_question(broker.pk, queue.vhost, queue.name),
     }
-    if problem and request.POST.get("do") == "take":
-        loss = describe_amqp10_loss(broker.pk, queue.vhost, queue.name)
-        context["amqp10_warning"] = loss and f"When archived, {loss}"
     context.update(build_header_context(request, queue, "messages"))
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
     return render(request, "messages/queue.html", context, status=status)

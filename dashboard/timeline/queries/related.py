@@ -8,7 +8,7 @@ from django.db.models import Q
 from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
 from brokers.alerts.causes import SLACK_MS
-from brokers.findings.faults import COLLECTING_AMQP10, COLLECTING_STOPPED, DAMAGED, POLICY_COPY, SHORTER_RETENTION
+from brokers.findings.faults import COLLECTING_STOPPED, DAMAGED, POLICY_COPY, SHORTER_RETENTION
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Problem
 from brokers.problems.queue_incidents import is_failing_work
@@ -54,7 +54,7 @@ def list_related_changes(rights: Rights, problem: Problem, start_ms: int) -> tup
         found += [_narrow_to_targets(event, targets) for event in events]
     if problem.fault.kind not in _WITH_TIMELINE:
         found += _iter_other_events(rights, problem, start_ms)
-    if problem.fault.code in {SHORTER_RETENTION, COLLECTING_STOPPED, COLLECTING_AMQP10, POLICY_COPY, DAMAGED}:
+    if problem.fault.code in {SHORTER_RETENTION, COLLECTING_STOPPED, POLICY_COPY, DAMAGED}:
         # Saving Warren's policy isn't the cause, and undoing that can destroy messages.
         found = [
             event for event in found if not (event.action.endswith("policy.set") and is_limit_policy(event.summary))

@@ -32,6 +32,6 @@ def ports():
 @pytest.fixture(scope="module")
 def node(ports, tmp_path_factory):
     config = "\n".join(f"{name}.listeners.tcp.1 = 127.0.0.1:{port}" for name, port in ports.items())
-    plugins = ["rabbitmq_mqtt", "rabbitmq_stomp", "rabbitmq_shovel"]
+    plugins = ["rabbitmq_mqtt", "rabbitmq_stomp"]
     with run_own_broker("4.3", tmp_path_factory.mktemp("protocols") / "node", config=config, plugins=plugins) as broker:
         yield broker

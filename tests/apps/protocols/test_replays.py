@@ -1,41 +1,22 @@
-"""Each difference between a client's first delivery and the replayed one must be in the preview."""
+"""A real client gets a replayed message as it first did, apart from what a user has accepted."""
 
-import json
 import re
 import uuid
 from contextlib import closing
-from urllib.parse import urlsplit
 
 import pytest
 
 from brokers.messages.ledger.spec import Target
-from dashboard.accounts.models import Role
-from tests.apps.builds import ROOT
-from tests.apps.deliveries import fetch_preview, find_differences, is_previewed
-from tests.messages.pages.test_queue_page import client_of
-from tests.support.builders import make_user
+from brokers.messages.models import load_queue_protocol
+from tests.apps.deliveries import find_differences
+from tests.messages.auto_scans.site import poll_now
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
-from tests.support.messages.scans import scan_queue
-from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.version(number="4.3"), pytest.mark.django_db(transaction=True)]
 COUNT = 10
-# The preview's changes use the names of AMQP 0-9-1.
-PROPERTY_NAMES = {"ttl": "expiration", "MessageExpiryInterval": "expiration", "user-id": "user_id"}
-# How a warning refers to a part, unless it uses the part's own name.
-TERMS = {
-    ("property", "PayloadFormatIndicator"): "payload format indicator",
-    ("property", "UserProperty"): "user properties",
-    ("header", "tag"): "user properties",
-    ("property", "to"): "`to`",
-    ("property", "creation-time"): "timestamps",
-    ("header", "timestamp"): "timestamps",
-    ("header", "x-region"): "application properties",
-    ("footer", "x-opt-checksum"): "footer",
-    ("body", ""): "data sections",
-}
-# RabbitMQ's record of a message's route, dead-lettering and deliveries.
-BROKER_ANNOTATIONS = re.compile(r"x-(exchange|routing-key|opt-deaths|(first|last)-death-\w+|(delivery|acquired)-count)")
+# Warren's headers, and RabbitMQ's record of a message's route, dead-lettering and deliveries.
+ADDED = re.compile(r"x-(warren-.*|exchange|routing-key|opt-deaths|(first|last)-death-\w+|(delivery|acquired)-count)")
+TARGET = Target("own_queue", keep_routing_key=True)
 
 
 @pytest.fixture
@@ -56,58 +37,33 @@ def reject_messages(client, shop):
     return deliveries
 
 
-def replay_and_compare(client, shop, protocol):
-    """Return the differences that are neither in the preview's changes nor in its warning about the protocol."""
-    deliveries = reject_messages(client, shop)
-    broker = register_test_broker(shop.broker)
-    wait_until(
-        lambda: any(queue.get("consumers") for queue in shop.broker.api("GET", f"queues/{shop.vhost}")),
-        30,
-        "the statistics include the consumer",
-    )
-    preview = fetch_preview(client_of(make_user("maya", Role.ADMINISTRATOR)), scan_queue(broker, shop.vhost, "dead"))
-    warning = " ".join(text for text in preview["warnings"] if protocol in text).lower()
-    replay(broker, shop.vhost, target=Target("own_queue", keep_routing_key=True))
-    missing = {}
-    for first in deliveries:
-        for (part, name), values in find_differences(first, client.receive()).items():
-            term = "annotations" if part == "annotation" else TERMS.get((part, name), name or part)
-            is_named = re.search(rf"(?<![\w-]){re.escape(term)}(?![\w-])", warning)
-            if not is_named and not is_previewed(preview, (part, PROPERTY_NAMES.get(name, name)), *values):
-                missing[part, name] = values
-    return missing
+def replay_and_compare(client, shop, broker, deliveries):
+    """Return the names of the parts that differ. Dead-lettering removes the TTL."""
+    poll_now(broker.pk)
+    assert replay(broker, shop.vhost, target=TARGET).counts["sent"] == COUNT
+    differences = (find_differences(first, client.receive()) for first in deliveries)
+    return {name or part for found in differences for part, name in found if not ADDED.fullmatch(name)}
 
 
-def test_mqtt_differences_are_previewed(clients, node, ports, shop):
+def test_mqtt_messages_stay_until_their_differences_are_accepted(clients, node, ports, shop):
     with closing(clients.MqttClient(node, shop.vhost, ports["mqtt"])) as client:
-        assert replay_and_compare(client, shop, "MQTT") == {}
+        deliveries = reject_messages(client, shop)
+        broker = register_test_broker(node)
+        assert replay(broker, shop.vhost, target=TARGET).counts["held"] == COUNT
+        load_queue_protocol(broker.pk, shop.vhost, "dead").save_changes(accepts_differences=True)
+        accepted = {"PayloadFormatIndicator", "UserProperty", "tag"}
+        assert replay_and_compare(client, shop, broker, deliveries) == {"MessageExpiryInterval", *accepted}
 
 
 @pytest.mark.parametrize("destination", ["/queue/stomp-work", "/topic/order.created"])
-def test_stomp_differences_are_previewed(clients, node, ports, shop, destination):
+def test_stomp_messages_stay_the_same(clients, node, ports, shop, destination):
     with closing(clients.StompClient(node, shop.vhost, ports["stomp"], destination)) as client:
-        assert replay_and_compare(client, shop, "STOMP") == {}
-
-
-def test_amqp_1_0_differences_are_previewed(clients, node, shop):
-    with closing(clients.Amqp10Client(node, shop.vhost)) as client:
-        assert replay_and_compare(client, shop, "AMQP 1.0") == {}
+        deliveries = reject_messages(client, shop)
+        assert replay_and_compare(client, shop, register_test_broker(node), deliveries) == {"expiration"}
 
 
 @pytest.mark.parametrize("shop", ["classic", "quorum"], indirect=True)
-def test_shovel_from_the_guide_keeps_amqp_1_0_fields(clients, node, shop):
-    guide = (ROOT / "docs/guides/messages/amqp-1-0.md").read_text()
-    definition = re.search(r"```json(.*?)```", guide, re.DOTALL)[1]
-    login = f"{node.username}:{node.password}@127.0.0.1:{urlsplit(node.amqp).port}"
-    for example, value in {"USER:PASSWORD@localhost:5672": login, "VHOST": shop.vhost, "work.dlq": "dead"}.items():
-        assert example in definition
-        definition = definition.replace(example, value)
+def test_proton_messages_stay_the_same(clients, node, shop):
     with closing(clients.Amqp10Client(node, shop.vhost, tenant=uuid.uuid4())) as client:
         deliveries = reject_messages(client, shop)
-        node.api("PUT", f"parameters/shovel/{shop.vhost}/move-back", {"value": json.loads(definition)})
-        for first in deliveries:
-            differences = find_differences(first, client.receive())
-            # Dead-lettering removes the TTL.
-            assert [key for key in differences if not BROKER_ANNOTATIONS.fullmatch(key[1])] == [("property", "ttl")]
-        wait_until(lambda: not node.api("GET", f"parameters/shovel/{shop.vhost}"), 30, "the shovel deletes itself")
-    assert [shop.count("dead"), shop.count("work")] == [0, 0]
+        assert replay_and_compare(client, shop, register_test_broker(node), deliveries) == {"ttl"}

@@ -9,7 +9,7 @@ import pytest
 
 from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.amqp10.session import Session
+from brokers.rabbitmq.amqp10.connection import Amqp10Connection
 from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http.client import get_bearer_token
@@ -42,7 +42,7 @@ def works(found: dict[str, ConnectionCheck]) -> set[str]:
 
 
 def open_amqp_1_0(endpoint: Endpoint) -> None:
-    session = Session(find_amqp_address(endpoint, Management(endpoint).fetch_overview, "/"), 30)
+    session = Amqp10Connection(find_amqp_address(endpoint, Management(endpoint).fetch_overview, "/"), 30)
     session.open("test")
     session.close()
 

@@ -128,8 +128,9 @@ def test_large_body_is_truncated_at_a_character_boundary() -> None:
     assert display_body(b"a" + "ä".encode() * MAX_BYTES).form is BodyForm.TEXT
 
 
-def test_amqp_1_0_body_is_not_shown_as_text() -> None:
-    found = display_body(b"\x00\x53\x77\xa1\x05hello", type=b"amqp-1.0")
+def test_amqp_1_0_body_is_decoded_unless_it_is_damaged() -> None:
+    assert display_body(b"\x00\x53\x77\xa1\x05hello", type=b"amqp-1.0").text == '"hello"'
+    found = display_body(b"\x00\x53\x77\xa1\x09hello", type=b"amqp-1.0")
     assert found.form is BodyForm.AMQP_1_0
     assert "AMQP 1.0" in found.remark
 

@@ -37,7 +37,7 @@ ALL = Properties(
 
 
 def test_encoding_matches_pika() -> None:
-    values = {name: getattr(ALL, name) for name in Properties.__slots__}
+    values = {name: getattr(ALL, name) for name in Properties.__slots__ if name != "amqp10"}
     text = {name: value.decode() if isinstance(value, bytes) else value for name, value in values.items()}
     theirs = pika.BasicProperties(**(text | {"headers": {"x-try": 3}}))
     assert encode_properties(ALL) == b"".join(theirs.encode())

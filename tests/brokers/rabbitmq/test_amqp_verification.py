@@ -19,6 +19,7 @@ from brokers.rabbitmq.amqp import verification
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.amqp.connection import connect, open_unauthenticated_connection
 from brokers.rabbitmq.amqp.errors import UnverifiedBrokerError
+from brokers.rabbitmq.amqp10.connection import Amqp10Connection
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
@@ -59,13 +60,14 @@ def open_each_protocol(broker: TestBroker, address: Address) -> None:
         connection.channel()
         assert broker.api("GET", queues) == []
     if broker.release >= (4,):
-        session = Session(address, 10)
+        session = Amqp10Connection(address, 10)
         session.open("test")
-        session.begin()
+        Session(session)
         assert broker.api("GET", queues) == []
         session.close()
 
 
+@pytest.mark.amqp10
 def test_broker_identity_is_verified_without_connection_statistics(broker, vhost, new_user, monkeypatch):
     monkeypatch.setattr(verification._ConnectionFinder, "has_connection_with_nonce", lambda *_: False)
     monitoring = new_user("monitoring", "")
@@ -83,12 +85,14 @@ def test_broker_identity_is_verified_without_connection_statistics(broker, vhost
 
 
 @pytest.mark.slow
+@pytest.mark.amqp10
 def test_broker_behind_nat_is_verified_through_connection_statistics(broker, vhost, new_user):
     user = new_user("management", "")
     with port_forward(broker.amqp) as nat:
         open_each_protocol(broker, build_address_from_url(Endpoint(broker.management, user, user), nat.url, vhost))
 
 
+@pytest.mark.amqp10
 def test_connection_unknown_to_the_management_api_is_refused(broker, vhost, monkeypatch):
     monkeypatch.setattr(verification, "_IMMEDIATE_WAIT_S", 0.05)
     listed: list[dict[str, str]] = []
@@ -129,7 +133,7 @@ def test_amqp_blocks_the_same_addresses_as_http(monkeypatch):
         with pytest.raises(UnreachableError):
             connect(address, "test")
         with pytest.raises(UnreachableError):
-            Session(address, 1)
+            Amqp10Connection(address, 1)
         assert mocked.call_count == attempts
 
 

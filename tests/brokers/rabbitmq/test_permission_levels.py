@@ -46,7 +46,7 @@ from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 from tests.support.warren.pages import read_html
 
-pytestmark = pytest.mark.django_db(transaction=True)
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.amqp10]
 AddBroker = Callable[[PermissionLevel], Broker]
 
 

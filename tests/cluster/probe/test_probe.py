@@ -26,7 +26,7 @@ from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
 from tests.support.warren.pages import read_html
 
-pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
+pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True), pytest.mark.amqp10]
 
 
 def list_queues(row, vhost):

@@ -17,7 +17,7 @@ from brokers.registry.services import get_broker_endpoint
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.servers.certificates import make_certificate, make_server_context
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db]
+pytestmark = [pytest.mark.slow, pytest.mark.django_db, pytest.mark.amqp10]
 
 
 @pytest.fixture

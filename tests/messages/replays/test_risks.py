@@ -3,26 +3,18 @@
 import pika
 import pytest
 
-from brokers.detection.registry import get_detectors
-from brokers.jobs.models import LIVE, Job
 from brokers.messages.jobs.preview.dry_run import dry_run_replay
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.store.safety_copies import get_safety_copies
-from brokers.rabbitmq.amqp10.session import Session
-from brokers.registry.connections import get_amqp_address
 from dashboard.messages.queries.group_list import build_group_rows
-from tests.messages.auto_scans.site import poll_now
 from tests.messages.replays.dialogs import Dialog, open_replay_dialog
 from tests.messages.replays.test_selections import url
-from tests.messages.replays.test_undo import open_job, run_job
-from tests.support.messages.collecting import confirm_collecting
+from tests.messages.replays.test_undo import run_job
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 from tests.support.messages.scans import scan_queue
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.waiting import wait_until
-from tests.support.warren.detectors import run_detector
-from tests.support.warren.pages import Page
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
@@ -67,39 +59,6 @@ def test_listeners_have_their_own_groups_and_queues(watched_broker, vhost, shop,
     assert [Dialog(admin, one).fields["to_queue"] for one in (index, sync)] == ["work", ""]
     assert "Another listener’s" in Dialog(admin, sync).submit(to="queue", to_queue="work").text
     assert shop.bodies("work") == [b"index"]
-
-
-def test_amqp10_clients_need_a_confirmation(watched_broker, vhost, shop, admin, api, request):
-    if shop.broker.release < (4, 0):
-        pytest.skip("RabbitMQ 3 converts AMQP 1.0 messages when they are published.")
-    shop.dead_letter([b"a", b"b", b"c"])
-    shop.channel.basic_publish("", "work", b"new")
-    session = Session(get_amqp_address(watched_broker, vhost), 20)
-    request.addfinalizer(session.abort)
-    session.open("shop")
-    session.begin()
-    session.receive("/queues/work")
-    wait_for_consumer(shop)
-    poll_now(watched_broker.pk)
-    scan_queue(watched_broker, vhost)
-
-    dialog = open_replay_dialog(admin, watched_broker, vhost, first="1")
-    assert "reply-to-group-id" in dialog.submit(do="start").text
-    assert not Job.objects.filter(state__in=LIVE).exists()
-    dialog.submit(do="start", accept_amqp10="on")
-    assert "reply-to-group-id" in open_job(admin, run_job()).text
-    body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "dry_run": True}
-    assert "reply-to-group-id" in api.call("POST", "/replays", body).text
-    path = f"/brokers/{watched_broker.pk}/queues/{vhost}/dead/messages/take"
-    assert "reply-to-group-id" in api.call("POST", path, {"count": 1}).text
-
-    confirm_collecting(watched_broker, vhost, "dead")
-    detector = get_detectors()["stored_messages"]
-    (finding,) = run_detector(detector, watched_broker).findings
-    rule = Page.open(admin, finding.links[0][1])
-    assert "Nothing was changed" in rule.press("Start moving messages").text
-    rule.press("Start moving messages", accept_amqp10="on")
-    assert not run_detector(detector, watched_broker).findings
 
 
 def test_a_new_dead_letter_queue_only_warns(watched_broker, vhost, shop, api):

@@ -7,7 +7,7 @@ import pytest
 
 from brokers.access.usage.models import Observation
 from brokers.detection.registry import get_detectors
-from brokers.rabbitmq.amqp10.session import Session
+from brokers.rabbitmq.amqp10.connection import Amqp10Connection
 from brokers.rabbitmq.definitions.export import export_definitions
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
@@ -45,7 +45,7 @@ def is_traced(broker, vhost):
 
 
 def connect_amqp10(here, vhost):
-    session = Session(get_amqp_address(here, vhost), 30)
+    session = Amqp10Connection(get_amqp_address(here, vhost), 30)
     session.open("billing")
     return session
 

@@ -237,6 +237,15 @@ def get_test_broker(version: str, statistics_interval_ms: int = DEFAULT_STATISTI
         )
 
 
+def get_amqp10_broker(shared: TestBroker) -> TestBroker:
+    """Return a second node for AMQP 1.0 clients. Their first sign-in changes how Warren reads every queue of a node."""
+    if os.environ.get(_SOURCE) != "local" or shared.release < (4,):
+        return shared
+    folder = Path(os.environ[RUN_DIR])
+    with file_lock(folder / f"broker-{shared.version}-amqp10.lock"):
+        return _ensure_local_broker(folder, shared.version, 500, "-amqp10")
+
+
 def stop_session_brokers(folder: Path) -> None:
     """Stop the brokers that a session started, and remove its folder."""
     for file in folder.glob("container-*"):
@@ -285,10 +294,10 @@ def _is_docker_available() -> bool:
         return False
 
 
-def _ensure_local_broker(folder: Path, version: str, statistics_interval_ms: int) -> TestBroker:
+def _ensure_local_broker(folder: Path, version: str, statistics_interval_ms: int, suffix: str = "") -> TestBroker:
     """Return the session's local node. The first caller starts it, and it exits with the session."""
-    data = folder / f"rabbitmq-{version}"
-    keeper = folder / f"keeper-{version}"
+    data = folder / f"rabbitmq-{version}{suffix}"
+    keeper = folder / f"keeper-{version}{suffix}"
     if not keeper.exists():
         # Without a cluster name, RabbitMQ resolves its hostname in many requests, and slow DNS fails tests.
         config = f"cluster_name = warren-test-{version}\ncollect_statistics_interval = {statistics_interval_ms}"

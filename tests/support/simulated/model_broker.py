@@ -91,6 +91,7 @@ class ModelConnection:
     where, blocked = "the model", ""
     timeout = 10.0
     frame_max = 131_072
+    server_version = "3.10.8"
 
     def __init__(self, broker):
         self.broker = broker

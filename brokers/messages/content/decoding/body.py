@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from brokers.messages.content.decoding.amqp10 import decode_sections
 from brokers.messages.content.decoding.compression import decompress_body
 from brokers.messages.content.decoding.framing import strip_framing
 from brokers.messages.content.decoding.selection import BodyHints, Decoder, Decoders, guess_decoders
@@ -93,14 +94,22 @@ def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
     if not body:
         return Body(BodyForm.EMPTY)
     if "amqp-1.0" in hints.message_types:
-        remark = "The body was published by an AMQP 1.0 client and uses AMQP 1.0 encoding."
-        return Body(BodyForm.AMQP_1_0, body[:MAX_BYTES], truncated=len(body) > MAX_BYTES, remark=remark)
+        return _decode_amqp10_body(body)
     encodings, charset = _parse_encodings(hints.content_type, hints.content_encoding)
     data, compression, remark = decompress_body(body, encodings)
     decoded = _decode_decompressed_body(data, charset, hints, decoders)
     if not compression and not remark:
         return decoded
     return replace(decoded, compression=compression, remark=f"{remark} {decoded.remark}".strip())
+
+
+def _decode_amqp10_body(body: bytes) -> Body:
+    try:
+        value = decode_sections(body)
+    except DecodeError as error:
+        remark = f"Decoding as AMQP 1.0 failed. {error}"
+        return Body(BodyForm.AMQP_1_0, body[:MAX_BYTES], truncated=len(body) > MAX_BYTES, remark=remark)
+    return Body(BodyForm.DECODED, encode_json(value), value, "AMQP 1.0")
 
 
 @lru_cache(maxsize=64)

@@ -28,6 +28,7 @@ from brokers.messages.content.masking.values import ValueMasker, has_sensitive_t
 from brokers.rabbitmq.amqp import properties as codec
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.amqp10.message import update_original
 
 _TEXT_PROPERTIES: Final = ("correlation_id", "reply_to", "message_id", "type", "user_id", "app_id", "cluster_id")
 # RabbitMQ's own headers name only queues, exchanges and reasons, apart from the routing keys in x-death.
@@ -101,8 +102,16 @@ def _mask_all_parts(message: RawMessage, body: Body, rules: Rules) -> MaskedMess
         data = MASK.encode() if masked_body.form is BodyForm.HIDDEN else masked_body.data
         changes |= _get_content_type_and_encoding(masked_body, properties)
     key = message.routing_key if routing_key == _decode_text(message.routing_key) else _encode_short_string(routing_key)
-    masked = RawMessage(message.exchange, key, codec.encode_properties(replace(properties, **changes)), data)
+    masked = RawMessage(message.exchange, key, _encode_masked_properties(replace(properties, **changes)), data)
     return MaskedMessage(masked, masked_body, count)
+
+
+def _encode_masked_properties(properties: codec.Properties) -> bytes:
+    """An AMQP 1.0 message's own sections must lose the values too."""
+    try:
+        return update_original(codec.encode_properties(properties))
+    except CodecError:
+        return codec.encode_properties(replace(properties, amqp10=None))
 
 
 def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, ...]:

@@ -17,6 +17,7 @@ from brokers.messages.followed import give_way
 from brokers.messages.followed.models import CollectedQueue
 from brokers.messages.jobs.archive.consume_loop import Archiver
 from brokers.messages.ledger.redeliveries import RedeliveryCheckResult, RedeliveryTracker, load_recent_departures
+from brokers.messages.models import describe_protocol_question
 from brokers.messages.reading import queue_lock
 from brokers.messages.reading.delivery_limit.interrupted_reads import MAX_FAILED_READS
 from brokers.messages.reading.queues import facts
@@ -39,6 +40,7 @@ _CHECK_S: Final = 0.1
 _SETTINGS_S: Final = 30.0
 _FEW: Final = 100
 _UNSUBSCRIBED_WITHIN_S: Final = 1.0
+_WOULD_CHANGE: Final = "Some messages can’t be archived unchanged."
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +122,9 @@ class _Turn:
         obstacle = checks.find_obstacle_in_archive(self._broker, row.vhost)
         if obstacle := obstacle or checks.find_obstacle_in_records(self._broker, row.vhost, row.queue):
             return obstacle
+        # Another turn would only requeue the same messages.
+        if question := describe_protocol_question(self._broker.pk, row.vhost, row.queue):
+            return safety.Obstacle(_WOULD_CHANGE, question)
         info = self.memo.info
         if info is None or not is_short or clock.monotonic() - self.memo.checked_at > _SETTINGS_S:
             info = self._session.fetch_queue_info(row.vhost, row.queue, row.confirmed_ms)
@@ -142,8 +147,7 @@ class _Turn:
             if ready and min(row.interruptions, hold.interruptions) >= MAX_FAILED_READS:
                 return safety.INTERRUPTED
             hold.is_reading = ready > 0
-            self._archive(info, hold)
-        return None
+            return self._archive(info, hold)
 
     def _find_obstacle(self, info: facts.QueueInfo) -> safety.Obstacle | None:
         row = self._row
@@ -155,7 +159,7 @@ class _Turn:
         obstacle = checks.find_obstacle_in_settings(self._broker, row.vhost, row.queue, info)
         return obstacle or checks.find_obstacle_in_delivery_limit(info)
 
-    def _archive(self, info: facts.QueueInfo, hold: queue_lock.QueueLock) -> None:
+    def _archive(self, info: facts.QueueInfo, hold: queue_lock.QueueLock) -> safety.Obstacle | None:
         row = self._row
         ttl_ms = row.ttl_ms
         archiver = Archiver(
@@ -180,6 +184,7 @@ class _Turn:
         self.has_backlog = moved < (result.facts.ready or 0)
         if moved:
             self.memo.collected_at = clock.monotonic()
+        return safety.Obstacle(_WOULD_CHANGE, result.obstacle) if result.obstacle else None
 
     def _must_stop(self, hold: queue_lock.QueueLock) -> bool:
         """Renew the leases, and return whether a user or a consumer wants the queue."""

@@ -6,6 +6,7 @@ safety copy. If it has no ID, it is archived again and marked as a possible dupl
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import cache
 
 from django.db.models import Q, QuerySet
@@ -18,6 +19,7 @@ from brokers.messages.index.upkeep import is_outdated
 from brokers.messages.jobs.archive.consume_loop import Archiver, ArchiveResult
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading import queue_lock
+from brokers.messages.reading.protocols.choice import retry_after_conversion_error
 from brokers.messages.reading.queues import facts
 from brokers.messages.reading.queues.planning import PeekMethod
 from brokers.messages.reading.read_decision import PeekRefusedError, apply_temporary_policy, decide_read
@@ -35,15 +37,23 @@ def archive_messages(
     If an error occurs, the messages archived so far stay archived. Raises PeekRefusedError if the queue is a stream or
     can't be read. May also raise QueueBusyError or BrokerError.
     """
-    with queue_lock.lock_queue(broker, vhost, queue) as hold:
-        info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=True)
-        if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
-            raise PeekRefusedError(plan, info.facts, queue)
-        info, plan = apply_temporary_policy(hold, info, plan)
-        archiver = Archiver(broker, vhost, queue, by_whom, info, plan, hold)
-        with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: archive") as connection:
-            archiver.run(connection, at_most_s)
-    return archiver.result
+    ids: list[int] = []
+
+    def attempt() -> ArchiveResult:
+        with queue_lock.lock_queue(broker, vhost, queue) as hold:
+            info, plan = decide_read(broker, vhost, queue, max_count - len(ids), allow_policy=True)
+            if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
+                raise PeekRefusedError(plan, info.facts, queue)
+            info, plan = apply_temporary_policy(hold, info, plan)
+            archiver = Archiver(broker, vhost, queue, by_whom, info, plan, hold)
+            try:
+                with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: archive") as connection:
+                    archiver.run(connection, at_most_s)
+            finally:
+                ids.extend(archiver.result.ids)
+        return replace(archiver.result, ids=ids)
+
+    return retry_after_conversion_error(attempt)
 
 
 def get_archived_messages(broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:

@@ -16,10 +16,17 @@ from brokers.messages.reading.consuming.consumer_channel import ConsumerChannel
 from brokers.messages.reading.consuming.memory_budget import REPLAY_SHARE
 from brokers.messages.reading.consuming.reader import Reader
 from brokers.messages.reading.peek import queue_read
+from brokers.messages.reading.peek.survey import QueueSurvey
 from brokers.messages.reading.queues.facts import QueueInfo
-from brokers.messages.reading.queues.planning import CrashProtection, PeekPlan, QueueProperties
+from brokers.messages.reading.queues.planning import (
+    CrashProtection,
+    PeekPlan,
+    QueueProperties,
+    RequeueMethod,
+    can_requeue_safely,
+)
 from brokers.messages.reading.queues.planning import build_peek_plan as plan_of
-from brokers.messages.reading.read_decision import refresh_queue_counts
+from brokers.messages.reading.read_decision import protect_requeue, refresh_queue_counts
 from brokers.messages.store import safety_copies, space, storage
 from brokers.messages.store.notes import ArchiveNote, Doubt
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -38,6 +45,7 @@ class ArchiveResult:
     - `again` is the number of redelivered messages that seem to have been handled before, and are now safety copies.
     - `doubtful` is the number of newly archived messages that may be duplicates.
     - `fewer` is an explanation for the user if fewer messages were archived than requested.
+    - `obstacle` is a `Delivery.obstacle` that has kept a message in the queue.
     """
 
     facts: QueueProperties
@@ -46,6 +54,7 @@ class ArchiveResult:
     again: int = 0
     doubtful: int = 0
     fewer: str = ""
+    obstacle: str = ""
 
 
 class _Pending(NamedTuple):
@@ -100,9 +109,20 @@ class Archiver:
             self._hold.open_memory_budget(self._info, REPLAY_SHARE),
             result.facts.is_unsafe_to_cancel_consumer,
         )
-        with self._hold.begin_read(self._info):
-            copies = self._hold.copies
-            reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget, copies=copies)
+        info = replace(self._info, facts=result.facts)
+        survey = QueueSurvey(self._hold, info, [connection], self._by_whom, must_stop)
+        protocols = survey.choose_protocols(count)
+        with self._hold.begin_read(info):
+            reader = Reader(
+                connection,
+                self._queue.encode(),
+                count,
+                window,
+                parks=parks,
+                budget=budget,
+                copies=self._hold.copies,
+                protocols=protocols,
+            )
         while not reader.exhausted:
             came = reader.read()
             if came is None:
@@ -120,9 +140,15 @@ class Archiver:
                 if result.fewer:
                     reader.stop()
             self._hold.renew_if_due()
-        if reader.requeue_held_messages():
+        result.fewer = (
+            result.fewer or survey.fewer or (result.obstacle and f"Messages stayed in the queue. {result.obstacle}")
+        )
+        held = reader.held_count
+        if held:
+            protect_requeue(self._hold, info, result.plan)
+        if reader.requeue_held_messages(by_closing=held > 0 and plan_of(info.facts).give_back is RequeueMethod.CLOSE):
             self._hold.end_read()
-        self._hold.record_requeued_messages(max(0, self._hold.requeued_count - len(result.ids) - result.again))
+        self._hold.record_requeued_messages(max(held, self._hold.requeued_count - len(result.ids) - result.again))
         if ready is not None and len(result.ids) + result.again >= ready:
             rows = storage.get_unacknowledged_messages(self._broker, self._vhost, self._queue)
             storage.update_in_batches(rows.filter(read_since=True), acknowledged=True)
@@ -142,6 +168,10 @@ class Archiver:
             # The first message's delivery count determines how many can safely be read at once.
             self.result.plan = plan_of(replace(self._info.facts, highest_count=times or 0))
             reader.set_prefetch(queue_read.compute_prefetch(self.result.plan, self._info))
+        if message.obstacle and self._can_requeue(message):
+            self.result.obstacle = message.obstacle
+            reader.keep_unacked(consumer, [message.tag])
+            return
         digest = hash_message(message)
         verdict = self._classify(message, digest)
         if verdict.outcome in {MessageOutcome.SENT, MessageOutcome.SENT_BEFORE}:
@@ -154,6 +184,12 @@ class Archiver:
             self.result.doubtful += 1
             doubt = Doubt.SENT if verdict.outcome is MessageOutcome.HELD else Doubt.ARCHIVED_BEFORE
         self._ready.append(_Pending(consumer, message, digest, ArchiveNote(doubt=doubt)))
+
+    def _can_requeue(self, message: Delivery) -> bool:
+        facts = self._info.facts
+        count = storage.read_delivery_count(message)
+        is_safe = can_requeue_safely(facts.version, facts.queue_type, facts.delivery_limit, count)
+        return is_safe or self.result.plan.guard is CrashProtection.RAISED_LIMIT
 
     def _store_and_ack_safety_copies(self, reader: Reader, consumer: ConsumerChannel) -> None:
         if not self._redelivered:

@@ -157,7 +157,9 @@ def forecast_replay_without_reading(spec: Spec, source: Broker, target: Broker, 
 
 def _list_queue_risks(spec: Spec, source: Broker) -> tuple[Risk, ...]:
     """Return the risks that are known without routing any message."""
-    return RiskCheck(spec, source, source, Topology({}, {}, ())).list_risks()
+    risks = RiskCheck(spec, source, source, Topology({}, {}, ()))
+    risks.add_saved_question()
+    return risks.list_risks()
 
 
 def forecast_replay_of_stored_messages(spec: Spec, source: Broker, target: Broker, total: int) -> DryRun:
@@ -255,6 +257,7 @@ class _Forecast:
         self._preparer = preparer
         self._routes = Routes(paths.topology)
         self._risks = RiskCheck(spec, source, target, paths.topology)
+        self._risks.add_saved_question()
         self._subscribers = SubscriberCheck(sources, self._reader)
         self._replay_exchanges: set[str] = set()
         # For each target queue, the destination of a message that it is most likely to lose.
@@ -355,8 +358,8 @@ class _Forecast:
         if self._preparer.deletes:
             return
         outgoing = self._preparer.prepare(message, "1")
-        if outgoing.held:
-            self._stays[outgoing.held] += count
+        if why_held := self._risks.check_protocol(message, outgoing) or outgoing.held:
+            self._stays[why_held] += count
             self._risks.add(outgoing, is_sent=False)
             return
         exchange = outgoing.exchange.decode(errors="replace")

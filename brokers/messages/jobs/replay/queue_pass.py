@@ -14,6 +14,7 @@ from brokers.messages.ledger import dead_lettered_again, ledger
 from brokers.messages.ledger.redeliveries import RedeliveryTracker, fetch_last_restart_ms, load_redelivery_tracker
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import ReplayState, edit_state, load_state, report_stall
+from brokers.messages.reading.protocols.choice import ConversionError
 from brokers.messages.reading.queue_lock import QueueBusyError
 from brokers.messages.reading.queues import facts, unacked
 from brokers.messages.reading.queues.counts import count_remaining_messages, fetch_queue_counts
@@ -97,9 +98,8 @@ class QueueReplayAttempt(ReplayAttempt):
                 return self._replay_locked_queue(source, reading, publishing)
         except BrokerError as error:
             self._broke_at = clock.monotonic()
-            if source is not None and source.has_cost_deliveries(error):
+            if source is not None and source.has_cost_deliveries(error) and not isinstance(error, ConversionError):
                 self.failed_reads += 1
-                self.has_stranded_messages = source.hold.has_stranded_messages
             with edit_state(running, durable=True) as state:
                 state.has_lost_connection = True
             raise
@@ -127,8 +127,14 @@ class QueueReplayAttempt(ReplayAttempt):
         self._count_messages_and_start_monitor(source, reading, live, redeliveries)
         plan = self._plan_pass()
 
-        same_broker_connection = publishing if self.target == self.source else None
-        source.open(reading, plan.to_read_now + redeliveries, self._abort_if_node_restarted, same_broker_connection)
+        source.open(
+            reading,
+            plan.to_read_now + redeliveries,
+            self._abort_if_node_restarted,
+            publishing,
+            is_same_broker=self.target == self.source,
+            resolved_job_id=self.spec.settles.job_id if self.spec.settles else None,
+        )
         limits = ReplayLimits(max(0, plan.to_send_now), self.spec.stop_after, reads_all=redeliveries > 0)
         self._were_acks_received = self._state.first_unacked_batch == ledger.get_next_batch_number(self.running.job.pk)
         broke_lately = clock.monotonic() - max(self._broke_at, self._began_at) < _HELD_AT_MOST_S

@@ -33,8 +33,9 @@ from brokers.messages.sending.routing.origin import load_source_finder
 from brokers.messages.sending.undo.writer import UndoWriter
 from brokers.messages.sending.watch.monitor import ReplayMonitor
 from brokers.messages.store.safety_copies import get_safety_copies, store_safety_copies
-from brokers.rabbitmq.amqp.channel import Channel, Delivery
+from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
+from brokers.rabbitmq.amqp10.publishing import Publisher
 from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, UnreachableError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
@@ -61,7 +62,6 @@ class ReplayAttempt(ABC):
         self.moved_at = clock.monotonic()
         # How many attempts since then have cost deliveries and ended in an error.
         self.failed_reads = 0
-        self.has_stranded_messages = False
         self._name = f"Warren: replay {running.job.pk}"
         self._routes = Routes(Topology({}, {}, ()))
         self._sources = SourceFinder(spec.queue, self._routes.topology)
@@ -115,8 +115,7 @@ class ReplayAttempt(ABC):
         Raises StopJob, ReplayError or BrokerError.
         """
         running, publishing = self.running, connections[1]
-        publisher = publishing.channel()
-        publisher.enable_confirms()
+        publisher = Publisher(publishing)
         message_filter, keys, extra = self._restore_state_from_log()
         exchanges = TargetExchanges(publishing, self._routes.topology, self._record_declaration)
         inspector = TargetQueueInspector(self.target, self.target_vhost, publishing)
@@ -273,7 +272,7 @@ def require_no_resource_alarm(broker: Broker) -> None:
             )
 
 
-def _diagnose_missing_confirm(gate: TargetAvailabilityGuard, publisher: Channel) -> Cause:
+def _diagnose_missing_confirm(gate: TargetAvailabilityGuard, publisher: Publisher) -> Cause:
     if publisher.connection.blocked:
         return Cause.BLOCKED
     if publisher.error is not None or publisher.connection.error is not None:

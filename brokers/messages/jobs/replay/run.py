@@ -19,6 +19,7 @@ from brokers.messages.ledger.state import edit_state, load_state, report_stall
 from brokers.messages.ledger.watch_state import load_watch
 from brokers.messages.reading.consuming.memory_budget import REORDERED
 from brokers.messages.reading.delivery_limit.interrupted_reads import MAX_FAILED_READS, describe_leftovers
+from brokers.messages.reading.protocols.choice import ConversionError, UnreadableQueueError
 from brokers.messages.reading.queue_lock import QueueBusyError
 from brokers.messages.reading.queues.counts import count_remaining_messages
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
@@ -92,14 +93,15 @@ def _replay_with_retries(running: RunningJob, one_pass: ReplayAttempt) -> None:
                 raise JobFailedError(error.detail) from error
             _record_lack_of_space(running, lacks_space=True)
             running.pause(error.detail)
-        except ForbiddenError as error:
+        except (ForbiddenError, UnreadableQueueError) as error:
             # A retry would be denied too.
             _save_remaining_count(running, one_pass)
             raise JobFailedError(f"{error.detail} {error.remedy}") from error
         except (BrokerError, QueueBusyError) as error:
             was_interrupted = True
-            rest_s = None if one_pass.spec.is_synchronous else backoff.plan_retry(error, one_pass.moved_at)
-            is_futile = one_pass.failed_reads >= MAX_FAILED_READS or one_pass.has_stranded_messages
+            may_retry = not one_pass.spec.is_synchronous or isinstance(error, ConversionError)
+            rest_s = backoff.plan_retry(error, one_pass.moved_at) if may_retry else None
+            is_futile = one_pass.failed_reads >= MAX_FAILED_READS
             if rest_s is None or is_futile:
                 _save_remaining_count(running, one_pass)
                 _record_possible_loss(running, one_pass, is_final=True)
@@ -120,9 +122,8 @@ def _record_lack_of_space(running: RunningJob, *, lacks_space: bool) -> None:
 
 def _stop_retrying(running: RunningJob, one_pass: ReplayAttempt, error: BrokerError | QueueBusyError) -> JobFailedError:
     _record_unconfirmed_messages(running, doubt_log.Cause.CONNECTION_LOST)
-    parts = [error.detail, error.remedy, _describe_leftovers(running, one_pass.spec)]
-    if one_pass.failed_reads >= MAX_FAILED_READS:
-        parts.insert(0, "Stopped after two attempts that made no progress.")
+    leftovers = _describe_leftovers(running, one_pass.spec)
+    parts = ["Stopped after two attempts that made no progress.", error.detail, error.remedy, leftovers]
     return JobFailedError(" ".join(filter(None, parts)))
 
 

@@ -14,6 +14,7 @@ from brokers.messages.reading.consuming.consumer_channel import ConsumerChannel
 from brokers.messages.reading.consuming.memory_budget import REORDERED, REPLAY_SHARE, MemoryLimit
 from brokers.messages.reading.consuming.reader import Reader
 from brokers.messages.reading.peek import queue_read
+from brokers.messages.reading.peek.survey import QueueSurvey
 from brokers.messages.reading.queues import facts
 from brokers.messages.reading.queues.descriptions import describe_peek
 from brokers.messages.reading.queues.planning import (
@@ -71,22 +72,31 @@ class QueueSource:
         self._publishing: Connection | None = None
         self._archive = archive
         self._was_stopped_by_archive = False
+        self._unplanned_reason = ""
 
     def open(
         self,
         connection: Connection,
         max_count: int,
         may_go_on: Callable[[], None],
-        publishing: Connection | None = None,
+        publishing: Connection,
+        *,
+        is_same_broker: bool,
+        resolved_job_id: int | None,
     ) -> None:
         """Start reading up to `max_count` messages from the queue. Raises BrokerError.
 
         A long read subscribes several times, and `may_go_on` is called before each new subscription. It should raise an
-        exception to abort the read if the queue may have restarted. `publishing` is the replay's other connection, if
-        it leads to the same broker. RabbitMQ reports an alarm there first.
+        exception to abort the read if the queue may have restarted. `publishing` is the replay's other connection,
+        where RabbitMQ reports an alarm first.
         """
         parks = self.info.facts.is_unsafe_to_cancel_consumer
-        budget, self._publishing = self.hold.open_memory_budget(self.info, REPLAY_SHARE), publishing
+        budget = self.hold.open_memory_budget(self.info, REPLAY_SHARE)
+        self._publishing = publishing if is_same_broker else None
+        survey = QueueSurvey(self.hold, self.info, [connection, publishing], self._by_whom)
+        protocols = survey.choose_protocols(max_count, resolved_job_id)
+        self.stored += survey.archived
+        self._unplanned_reason = survey.fewer
         with self.hold.begin_read(self.info):
             self._reader = Reader(
                 connection,
@@ -97,6 +107,7 @@ class QueueSource:
                 parks=parks,
                 budget=budget,
                 copies=self.hold.copies,
+                protocols=protocols,
             )
 
     @property
@@ -169,6 +180,9 @@ class QueueSource:
             self._archive.require_space()
         if self._cut_short_by:
             raise self._build_memory_error(self._cut_short_by)
+        if self._unplanned_reason and not self.gone:
+            # Another pass would stop at the same message.
+            raise ReplayError(self._unplanned_reason)
 
     def _build_memory_error(self, limit: MemoryLimit) -> ReplayError:
         ready = self.info.record.messages or 0

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from brokers.core import clock
 from brokers.messages.reading.consuming.delivery_buffer import DeliveryBuffer
-from brokers.rabbitmq.amqp.channel import Channel
+from brokers.rabbitmq.amqp10.switching import ConsumingChannel
 
 # AMQP's highest prefetch count.
 MAX_PREFETCH = 65_535
@@ -38,7 +38,7 @@ class ConsumerChannel:
     - `ack_by` is the time at which a paused consumer must send its acks.
     """
 
-    channel: Channel
+    channel: ConsumingChannel
     queue: bytes
     window: int = 0
     wanted: int = 0

@@ -18,9 +18,11 @@ from brokers.core import clock
 from brokers.messages.reading.consuming.consumer_channel import MAX_PREFETCH, REUSES_TAGS, ConsumerChannel
 from brokers.messages.reading.consuming.memory_budget import MINIMUM, MemoryBudget, MemoryLimit
 from brokers.messages.reading.consuming.prefetch import PrefetchPlanner
+from brokers.messages.reading.consuming.read_protocols import ReadProtocols
 from brokers.messages.reading.consuming.requeue_copies import RequeueCopies
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
+from brokers.rabbitmq.amqp10.switching import SwitchingChannel
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 from brokers.rabbitmq.versions import parse_major_minor_version
 
@@ -53,6 +55,7 @@ class Reader:
     - If `parks` is true, consumers that have finished reading are paused instead of canceled.
     - If `reads_ahead` is false, only `read` requests messages, and an ack never does.
     - `copies` stores the messages that a requeue could destroy.
+    - `protocols` says how to read each message. The default is AMQP 0-9-1.
     """
 
     def __init__(
@@ -67,7 +70,10 @@ class Reader:
         reads_ahead: bool = True,
         budget: MemoryBudget | None = None,
         copies: RequeueCopies | None = None,
+        protocols: ReadProtocols | None = None,
     ) -> None:
+        self._protocols = protocols or ReadProtocols()
+        max_count = self._protocols.limit(max_count)
         self.connection = connection
         self.queue = queue
         self.left = max_count
@@ -76,7 +82,7 @@ class Reader:
         self._consumers: list[ConsumerChannel] = []
         self._may_go_on = may_go_on
         self._parks = parks
-        self._reads_ahead = reads_ahead
+        self._reads_ahead = reads_ahead and not self._protocols.may_fail
         self.memory_limit: MemoryLimit | None = None
         self._budget = budget or MemoryBudget()
         self._copies = copies
@@ -107,13 +113,13 @@ class Reader:
         consumer = self._consumers[-1]
         if consumer.channel.error is not None:
             raise consumer.channel.error
-        if not consumer.unread:
+        if not self._can_read(consumer):
             self._handle_idle_channel(consumer)
         consumer = self._consumers[-1]
-        if not consumer.unread:
+        if not self._can_read(consumer):
             return None
         self._heard_at = clock.monotonic()
-        came = consumer.unread.pop_batch()
+        came = self._pop_batch(consumer)
         self._record_deliveries(consumer, came)
         is_done = consumer.channel.cancelled or consumer.has_received_all
         if is_done or self._planner.should_replace(consumer.window, min(self.window, self.left)):
@@ -191,7 +197,7 @@ class Reader:
                 raise
             # The connection is closed, so no more messages will arrive.
         for consumer in self._consumers:
-            while came := consumer.unread.pop_batch():
+            while came := self._pop_batch(consumer):
                 consumer.came += len(came)
                 if self._copies:
                     self._copies.receive(consumer.channel, came)
@@ -248,6 +254,14 @@ class Reader:
         size = sum(consumer.size + consumer.unread.size for consumer in self._consumers)
         return self._budget.estimate_cost(count, size)
 
+    def _can_read(self, consumer: ConsumerChannel) -> bool:
+        """If the next delivery can close the connection, wait for it. The acks of moved messages would be lost."""
+        is_receiving = consumer.tag is not None and not consumer.is_full and not consumer.has_received_all
+        return bool(consumer.unread) and not (self._protocols.may_fail and is_receiving)
+
+    def _pop_batch(self, consumer: ConsumerChannel) -> list[Delivery]:
+        return list(map(self._protocols.adapt, consumer.unread.pop_batch()))
+
     def _record_deliveries(self, consumer: ConsumerChannel, came: list[Delivery]) -> None:
         sizes = {message.tag: message.size for message in came}
         size = sum(sizes.values())
@@ -275,7 +289,8 @@ class Reader:
         if self._consumers and self._may_go_on is not None:
             self._may_go_on()
         if self._should_open_channel(window):
-            self._consumers.append(ConsumerChannel(self.connection.channel(), self.queue))
+            channel = self._protocols.open_channel(self.connection, is_quorum=self._budget.is_quorum)
+            self._consumers.append(ConsumerChannel(channel, self.queue))
         elif self._has_used_all_tags:
             self.memory_limit = MemoryLimit.CHANNELS
             self.left = 0
@@ -321,13 +336,16 @@ class Reader:
         if clock.monotonic() - self._heard_at < _SILENCE_S:
             return
         self._heard_at = clock.monotonic()
+        unread = len(consumer.unread)
         if consumer.is_full:
             # The prefetch is full of messages that the caller has not settled.
             self._stop_consumer(consumer)
-        elif not self._fetch_counts()[0] and not consumer.unread:
+        elif not self._fetch_counts()[0] and len(consumer.unread) == unread:
             # The remaining messages expired or went to other consumers.
             self.left = 0
             self._stop_consumer(consumer)
+        elif isinstance(consumer.channel, SwitchingChannel):
+            consumer.channel.fill_prefetch()
 
     def _fetch_counts(self) -> tuple[int, int]:
         """Return the number of ready messages and the number of consumers in the queue.
@@ -360,7 +378,8 @@ class Reader:
         """Stop further deliveries to a consumer. Messages that it has already received can still be read."""
         if consumer.tag is None:
             return
-        if self._budget.is_quorum or consumer.window == 1:
+        has_pushed_deliveries = not isinstance(consumer.channel, SwitchingChannel)
+        if has_pushed_deliveries and (self._budget.is_quorum or consumer.window == 1):
             self._wait_for_in_flight_deliveries(consumer)
         consumer.parked, consumer.tag = consumer.tag, None
         if not self._parks:

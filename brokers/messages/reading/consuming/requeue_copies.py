@@ -26,7 +26,8 @@ from brokers.messages.store import storage
 from brokers.messages.store.contents import erase_messages, read_content
 from brokers.messages.store.safety_copies import REQUEUED, store_safety_copies
 from brokers.messages.store.space import is_disk_low
-from brokers.rabbitmq.amqp.channel import Channel, Delivery
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp10.switching import ConsumingChannel
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.rabbitmq.policies.vhost import VhostPolicies
@@ -90,14 +91,14 @@ class RequeueCopies:
         self._queue = info.record.name
         self._limit = find_lowest_limit(info, info.policies)
         self._began_ms = clock.now_ms()
-        self._unsettled: defaultdict[Channel, dict[int, Delivery]] = defaultdict(dict)
+        self._unsettled: defaultdict[ConsumingChannel, dict[int, Delivery]] = defaultdict(dict)
         self._within_limit = DeliveryBuffer()
         self._at_risk: list[Delivery] = []
         self._at_risk_size = 0
         self._has_stored = False
         self._survivors: list[int] = []
 
-    def receive(self, channel: Channel, messages: Sequence[Delivery]) -> None:
+    def receive(self, channel: ConsumingChannel, messages: Sequence[Delivery]) -> None:
         self._unsettled[channel].update({message.tag: message for message in messages})
         if not self._earlier_copies:
             return
@@ -107,12 +108,12 @@ class RequeueCopies:
         if len(self._survivors) >= _BATCH:
             self._delete_copies_of_survivors()
 
-    def acknowledge(self, channel: Channel, tags: Iterable[int]) -> None:
+    def acknowledge(self, channel: ConsumingChannel, tags: Iterable[int]) -> None:
         unsettled = self._unsettled[channel]
         for tag in tags:
             unsettled.pop(tag, None)
 
-    def hold(self, channel: Channel, tag: int) -> None:
+    def hold(self, channel: ConsumingChannel, tag: int) -> None:
         """Note that a message will be requeued."""
         if (message := self._unsettled[channel].pop(tag, None)) is not None:
             self._add(message)

@@ -19,7 +19,7 @@ from brokers.messages.reading.queues.facts import (
 )
 from brokers.messages.signals import limit_policy_kept
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.statistics_lag import STATS_LAG_S
 from brokers.rabbitmq.policies.copies import build_limit_policy_name
@@ -31,18 +31,9 @@ from brokers.registry.models import Broker
 REQUEUED_WITHIN_MS: Final = 300_000
 # Warren doesn't retry after this many reads in a row that cost deliveries and made no progress.
 MAX_FAILED_READS: Final = 2
-UNREADABLE_ADVICE: Final = (
-    "RabbitMQ can’t convert some AMQP 1.0 messages, such as one with a UUID property. If the broker’s log shows that, "
-    "move the message with an AMQP 1.0 client or shovel."
-)
 RESCUED: Final = (
     "RabbitMQ removed this message from the queue while Warren was reading, and would have dropped or dead-lettered it."
 )
-_INTERNAL_ERROR: Final = 541
-
-
-def is_unreadable_message_error(error: BrokerError) -> bool:
-    return error.status == _INTERNAL_ERROR
 
 
 def keep_raised_limit(broker: Broker, row: QueueHold) -> bool:

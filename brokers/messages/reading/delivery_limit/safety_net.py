@@ -18,8 +18,6 @@ import msgspec
 
 from brokers.core import clock
 from brokers.messages.models import QueueHold
-from brokers.messages.reading.consuming.reader import Reader
-from brokers.messages.reading.delivery_limit.interrupted_reads import is_unreadable_message_error
 from brokers.messages.reading.delivery_limit.policy_verification import (
     PolicyIgnoredError,
     delete_policy,
@@ -27,13 +25,13 @@ from brokers.messages.reading.delivery_limit.policy_verification import (
     save_policy,
     verify_policy,
 )
+from brokers.messages.reading.delivery_limit.safety_queue import delete_safety_queue
 from brokers.messages.reading.queues.facts import QueueInfo, get_api_as_management_user
 from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.rabbitmq.amqp.channel import Delivery
-from brokers.rabbitmq.amqp.connection import Connection, connect
-from brokers.rabbitmq.amqp.errors import ChannelClosedError, build_reply_timeout_error
+from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field
-from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, ResponseError
+from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies.derived import (
     DEAD_LETTER_KEYS,
@@ -51,9 +49,6 @@ logger = logging.getLogger(__name__)
 
 # Otherwise the queue would get the vhost's default type.
 _CLASSIC = ((b"x-queue-type", Field("S", b"classic")),)
-_PRECONDITION_FAILED = 406
-# If a non-empty safety queue delivers nothing for this long, its cleanup is postponed.
-_SILENCE_S = 20.0
 
 # High enough that a policy created meanwhile doesn't override the guard. LavinMQ allows at most 127.
 _PRIORITY = 100
@@ -63,7 +58,6 @@ _FOLLOW_EVERY_S = 2.0
 _HEADROOM = {"max-length": 100_000, "max-length-bytes": 256 << 20}
 # Ends the name of the policy that keeps the vhost's TTL and length limits away from the safety queue.
 _SAFETY_SUFFIX = "-safety"
-UNREADABLE = "RabbitMQ closes the connection when Warren reads the safety queue."
 
 
 class TemporaryPolicy:
@@ -148,77 +142,9 @@ def delete_temporary_policy_and_queue(
         delete_policy(broker, policy)
     if row.safety_queue:
         with suppress(NotFoundError):
-            _delete_safety_queue(broker, row, store)
+            delete_safety_queue(broker, row, store)
     if policy := policies.get(f"{row.policy}{_SAFETY_SUFFIX}"):
         delete_policy(broker, policy)
-
-
-def _delete_safety_queue(broker: Broker, row: QueueHold, store: Callable[[Sequence[Delivery]], None]) -> None:
-    queue = get_api_as_management_user(broker).fetch_queue(row.vhost, row.safety_queue)
-    row.stranded = row.stranded or queue.messages or 0
-    if queue.type == "quorum" and queue.messages_unacknowledged:
-        raise _build_queue_in_use_error(row)
-    try:
-        with connect(get_amqp_address(broker, row.vhost), "Warren: safety queue") as connection:
-            _drain_and_delete_queue(connection, row, store, conditional=queue.type != "quorum")
-    except BrokerError as error:
-        if is_unreadable_message_error(error):
-            raise ResponseError(ErrorKind.REFUSED_REQUEST, UNREADABLE, "") from error
-        raise
-
-
-def _drain_and_delete_queue(
-    connection: Connection, row: QueueHold, store: Callable[[Sequence[Delivery]], None], *, conditional: bool
-) -> None:
-    """Pass each message from a temporary dead-letter queue to `store`, then delete the queue.
-
-    If `conditional` is true, the delete uses the if-empty and if-unused flags, which quorum queues don't support.
-    Raises NotFoundError if the queue doesn't exist.
-    """
-    name = row.safety_queue.encode()
-    while True:
-        channel = connection.get_request_channel()
-        ready, consumers = channel.fetch_queue_counts(name)
-        if consumers:
-            raise _build_queue_in_use_error(row)
-        if ready and (ready, UNREADABLE) == (row.stranded, row.guard_problem):
-            # Another attempt would only crash another connection.
-            raise ResponseError(ErrorKind.REFUSED_REQUEST, UNREADABLE, "")
-        row.stranded = ready
-        if ready:
-            _drain_queue(connection, name, ready, store)
-            continue
-        try:
-            channel.delete_queue(name, only_empty=conditional, only_unused=conditional)
-        except ChannelClosedError as error:
-            if error.status != _PRECONDITION_FAILED:
-                raise
-            continue  # a message or consumer arrived in the meantime
-        return
-
-
-def _drain_queue(connection: Connection, name: bytes, ready: int, store: Callable[[Sequence[Delivery]], None]) -> None:
-    reader, heard_at = Reader(connection, name, ready), clock.monotonic()
-    while not reader.exhausted:
-        came = reader.read()
-        if came is not None:
-            consumer, messages = came
-            store(messages)
-            reader.acknowledge(consumer, [message.tag for message in messages])
-            heard_at = clock.monotonic()
-        elif clock.monotonic() - heard_at > _SILENCE_S:
-            raise build_reply_timeout_error(connection.where, _SILENCE_S)
-        else:
-            connection.process_events(0.05)
-    reader.requeue_held_messages()
-
-
-def _build_queue_in_use_error(row: QueueHold) -> ResponseError:
-    return ResponseError(
-        ErrorKind.REFUSED_REQUEST,
-        f"Another client is consuming from the queue {row.safety_queue}.",
-        "Stop that client, so that Warren can archive the queue's messages and delete the queue.",
-    )
 
 
 def build_temporary_policy(

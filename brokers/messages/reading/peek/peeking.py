@@ -5,13 +5,17 @@ advance to be unsafe. If a message is found to be at its delivery limit during t
 requeuing would destroy it.
 """
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import count
 
 from brokers.messages.reading import queue_lock
 from brokers.messages.reading.peek.queue_read import BYTES_AT_MOST, READ_AT_MOST_S, PeekRun
 from brokers.messages.reading.peek.report import PeekedMessage, PeekReport, build_peeked_message
 from brokers.messages.reading.peek.streams import Start, read_stream
+from brokers.messages.reading.peek.survey import QueueSurvey
+from brokers.messages.reading.protocols.choice import ProtocolChoice, retry_after_conversion_error
 from brokers.messages.reading.queues import facts
 from brokers.messages.reading.queues.counts import wait_for_requeue
 from brokers.messages.reading.queues.planning import (
@@ -56,19 +60,49 @@ def peek_queue(
 
     Raises PeekRefusedError, QueueBusyError or BrokerError.
     """
-    # Lock the queue before planning, because other peeks and their guard policies change the facts.
-    with queue_lock.lock_queue(broker, vhost, queue, job_id=job_id) as hold:
-        info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=allow_policy)
-        if plan.method is not PeekMethod.OFFSET:
-            return _peek_locked_queue(
-                broker, vhost, queue, info, plan, hold, by_whom, each, is_canceled, allow_policy=allow_policy
-            )
+    # A second attempt leaves out the messages that the first has passed on.
+    passed_on: Counter[str] = Counter()
+
+    def attempt() -> PeekReport:
+        repeated = passed_on.copy()
+
+        def pass_on(message: PeekedMessage) -> None:
+            if repeated[message.digest] > 0:
+                repeated[message.digest] -= 1
+            elif each:
+                passed_on[message.digest] += 1
+                each(replace(message, position=next(positions)))
+
+        add = pass_on if each else None
+        # Lock the queue before planning, because other peeks and their guard policies change the facts.
+        with queue_lock.lock_queue(broker, vhost, queue, job_id=job_id) as hold:
+            info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=allow_policy)
+            if plan.method is not PeekMethod.OFFSET:
+                return _peek_locked_queue(info, plan, hold, by_whom, add, is_canceled, allow_policy=allow_policy)
+        return _peek_stream(broker, info, plan, offset, add, is_canceled)
+
+    positions = count(1)
+    return retry_after_conversion_error(attempt)
+
+
+def _peek_stream(
+    broker: Broker,
+    info: facts.QueueInfo,
+    plan: PeekPlan,
+    offset: Start,
+    each: Callable[[PeekedMessage], None] | None,
+    is_canceled: Callable[[], bool] | None,
+) -> PeekReport:
     report = PeekReport(info.facts, plan)
     add = each or report.messages.append
+    # Reading a stream holds no messages, so an export needs no time limit.
     most, at_most_s = (None, None) if each else (BYTES_AT_MOST, READ_AT_MOST_S)
-    with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: peek") as connection:
-        # Reading a stream holds no messages, so an export needs no time limit.
-        for at, message in read_stream(connection, queue.encode(), max_count, offset, most, at_most_s):
+    vhost = info.record.vhost
+    stream = info.record.name
+    choice = ProtocolChoice(broker, vhost, stream)
+    with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: peek") as connection, choice.watch():
+        protocol = choice.choose_for_stream(connection)
+        for at, message in read_stream(connection, protocol, stream.encode(), plan.messages, offset, most, at_most_s):
             if is_canceled and is_canceled():
                 break
             report.count += 1
@@ -77,9 +111,6 @@ def peek_queue(
 
 
 def _peek_locked_queue(
-    broker: Broker,
-    vhost: str,
-    queue: str,
     info: facts.QueueInfo,
     plan: PeekPlan,
     hold: queue_lock.QueueLock,
@@ -93,6 +124,9 @@ def _peek_locked_queue(
 
     Raises PeekRefusedError or BrokerError.
     """
+    broker = hold.broker
+    vhost = info.record.vhost
+    queue = info.record.name
     if plan.method in {PeekMethod.REFUSE, PeekMethod.ARCHIVE}:
         raise PeekRefusedError(plan, info.facts, queue)
     if plan.may_archive_all:
@@ -105,11 +139,16 @@ def _peek_locked_queue(
         info, plan = apply_temporary_policy(hold, *decide_from_info(broker, info, allow_policy=allow_policy))
         if plan.method is not PeekMethod.RETURN:
             raise PeekRefusedError(plan, info.facts, queue)
-        report = PeekReport(info.facts, plan)
+        survey = QueueSurvey(hold, info, [connection], by_whom, is_canceled)
+        protocols = survey.choose_protocols(plan.messages)
+        report = PeekReport(info.facts, plan, archived=survey.archived)
         most = None if each else BYTES_AT_MOST
-        PeekRun(
-            broker, vhost, queue, info, connection, report, each or report.messages.append, by_whom, most, hold
-        ).run(is_canceled)
+        PeekRun(info, connection, report, each or report.messages.append, by_whom, most, hold, protocols).run(
+            is_canceled
+        )
+        if report.count < plan.messages and not report.fewer:
+            report.memory_limit = survey.memory_limit
+            report.fewer = survey.fewer
         if ready is not None and not consumers:
             wait_for_requeue(connection, queue, ready - report.archived)
     rescued = hold.rescued

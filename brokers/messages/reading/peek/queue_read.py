@@ -7,6 +7,7 @@ from brokers.core import clock
 from brokers.messages.reading import queue_lock
 from brokers.messages.reading.consuming.consumer_channel import ConsumerChannel
 from brokers.messages.reading.consuming.memory_budget import PEEK_SHARE, REORDERED, MemoryLimit
+from brokers.messages.reading.consuming.read_protocols import ReadProtocols
 from brokers.messages.reading.consuming.reader import WINDOW, Reader
 from brokers.messages.reading.peek.report import PeekedMessage, PeekReport, build_peeked_message
 from brokers.messages.reading.queues import facts
@@ -28,7 +29,6 @@ from brokers.messages.reading.read_decision import (
 from brokers.messages.store import storage
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
-from brokers.registry.models import Broker
 
 # The maximum total size of the bodies that a peek keeps in memory.
 BYTES_AT_MOST = 64 << 20
@@ -54,9 +54,6 @@ class PeekRun:
 
     def __init__(
         self,
-        broker: Broker,
-        vhost: str,
-        queue: str,
         info: facts.QueueInfo,
         connection: Connection,
         report: PeekReport,
@@ -64,8 +61,12 @@ class PeekRun:
         by_whom: str,
         most: int | None,
         hold: queue_lock.QueueLock,
+        protocols: ReadProtocols,
     ) -> None:
-        self.broker, self.vhost, self.queue = broker, vhost, queue
+        self.broker = hold.broker
+        self.vhost = info.record.vhost
+        self.queue = info.record.name
+        self.protocols = protocols
         self.info = info
         self.connection = connection
         self.report = report
@@ -137,6 +138,7 @@ class PeekRun:
             reads_ahead=plan.guard is not CrashProtection.ONE_AT_A_TIME,
             budget=self.budget,
             copies=self.hold.copies,
+            protocols=self.protocols,
         )
 
     def _read_messages(
@@ -167,6 +169,7 @@ class PeekRun:
         is_shown = report.count < self.to_show
         if is_shown:
             report.count += 1
+            report.obstacle = report.obstacle or message.obstacle
             self.bytes += message.size
         is_protected = self.info.facts.may_be_stale(times) and self._use_safety_queue(reader, times)
         if self.guard is CrashProtection.HEAD_FIRST:

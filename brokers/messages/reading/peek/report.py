@@ -42,6 +42,7 @@ class PeekReport:
 
     If fewer messages were read than requested, `fewer` holds an explanation for the user. `must_archive` is true if the
     remaining messages can only be read by archiving them. `memory_limit` is set if the broker's memory ended the peek.
+    `obstacle` is the first `Delivery.obstacle`.
     """
 
     facts: QueueProperties
@@ -54,6 +55,7 @@ class PeekReport:
     must_archive: bool = False
     order_kept: bool = True
     memory_limit: MemoryLimit | None = None
+    obstacle: str = ""
 
     @property
     def warning(self) -> str:

@@ -15,6 +15,8 @@ from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field, find_field
 from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.rabbitmq.amqp10.receiver import Receiver
+from brokers.rabbitmq.amqp10.switching import Protocol, open_channel
 
 # The starting point. None means the first available message.
 Start = int | dt.datetime | Literal["first", "last"] | None
@@ -47,7 +49,13 @@ def parse_stream_offset(text: str, zone: dt.tzinfo = dt.UTC) -> Start:
 
 
 def read_stream(
-    connection: Connection, stream: bytes, max_count: int, start: Start, most_bytes: int | None, at_most_s: float | None
+    connection: Connection,
+    protocol: Protocol,
+    stream: bytes,
+    max_count: int,
+    start: Start,
+    most_bytes: int | None,
+    at_most_s: float | None,
 ) -> Iterator[tuple[int | None, Delivery]]:
     """Yield (offset, message) pairs from a stream, beginning at `start`.
 
@@ -57,8 +65,8 @@ def read_stream(
     If `start` is a time, some older messages may be included, because RabbitMQ delivers whole chunks. Raises
     BrokerError.
     """
-    end = _fetch_last_offset(connection, stream) if at_most_s is None else None
-    channel = connection.channel()
+    end = _fetch_last_offset(open_channel(connection, protocol), stream) if at_most_s is None else None
+    channel = open_channel(connection, protocol)
     began = clock.monotonic()
     came = size = 0
     with closing(_consume_stream(channel, stream, start, min(_WINDOW, max_count))) as messages:
@@ -75,7 +83,7 @@ def read_stream(
 
 
 def _consume_stream(
-    channel: Channel, stream: bytes, start: Start, window: int
+    channel: Channel | Receiver, stream: bytes, start: Start, window: int
 ) -> Generator[tuple[int | None, Delivery]]:
     """Yield (offset, message) pairs until the stream stops delivering."""
     unread = DeliveryBuffer()
@@ -90,8 +98,9 @@ def _consume_stream(
                     raise channel.error
                 channel.connection.process_events(0.05)
                 continue
-            for message in unread.pop_batch():
-                channel.ack(message.tag)  # only grants credit for the next message
+            batch = unread.pop_batch()
+            channel.ack(batch[-1].tag, multiple=True)  # only grants credit for the next messages
+            for message in batch:
                 offset = find_field(decode_headers(message.properties), _OFFSET)
                 yield offset.value if offset is not None and isinstance(offset.value, int) else None, message
             heard_at, silence_s = clock.monotonic(), _NEXT_S
@@ -100,11 +109,9 @@ def _consume_stream(
             channel.cancel_consumer(consumer)
 
 
-def _fetch_last_offset(connection: Connection, stream: bytes) -> int | None:
+def _fetch_last_offset(channel: Channel | Receiver, stream: bytes) -> int | None:
     """Return the offset of the stream's last message, or None if the stream is empty."""
-    return max(
-        (at for at, _ in _consume_stream(connection.channel(), stream, "last", _WINDOW) if at is not None), default=None
-    )
+    return max((at for at, _ in _consume_stream(channel, stream, "last", _WINDOW) if at is not None), default=None)
 
 
 def _encode_offset(start: Start) -> Field:

@@ -8,9 +8,10 @@ from brokers.messages.content.replay_headers import read_publish_id
 from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.sending.batch import Batch, ReplayMessage
 from brokers.messages.sending.preparing.outgoing import Outgoing
-from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
+from brokers.rabbitmq.amqp.channel import ReturnedMessage
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
+from brokers.rabbitmq.amqp10.publishing import Publisher
 from brokers.rabbitmq.errors import BrokerError
 
 _PRECONDITION_FAILED = 406
@@ -23,7 +24,7 @@ class BatchPublisher:
     each message that the broker nacks.
     """
 
-    def __init__(self, channel: Channel, judge_nack: Callable[[ReplayMessage], MessageOutcome]) -> None:
+    def __init__(self, channel: Publisher, judge_nack: Callable[[ReplayMessage], MessageOutcome]) -> None:
         self._judge_nack = judge_nack
         self.channel = channel
         self.connection = channel.connection
@@ -45,6 +46,7 @@ class BatchPublisher:
             batch.last_tag = self.channel.publish(out.exchange, out.routing_key, out.properties, body)
             self._under_way[batch.last_tag] = message
         batch.published = True
+        self.channel.process()
         return len(going)
 
     def is_awaiting_confirms(self, batch: Batch) -> bool:
@@ -57,6 +59,7 @@ class BatchPublisher:
         Raises BrokerError if the channel has closed.
         """
         channel = self.channel
+        channel.process()
         while channel.returned:
             self._handle_return(channel.returned.popleft())
         while channel.confirms:

@@ -13,7 +13,8 @@ from brokers.messages.sending.preparing.risks import RiskCheck
 from brokers.messages.sending.preparing.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.sending.routing.destination import Destination, explain_key_obstacle
 from brokers.messages.sending.routing.exchanges import ExchangeLimitError, TargetExchanges
-from brokers.rabbitmq.amqp.channel import Channel
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp10.publishing import Publisher
 
 # A body this large is sent alone, because the broker closes the channel if it is too big.
 LARGE = 1 << 20
@@ -47,7 +48,7 @@ class MessageIntake:
         departures: RedeliveryTracker,
         limits: ReplayLimits,
         exchanges: TargetExchanges,
-        channel: Channel,
+        channel: Publisher,
         risks: RiskCheck,
     ) -> None:
         self.source = source
@@ -135,7 +136,7 @@ class MessageIntake:
         key = self._keys.pop_key(incoming.digest)
         outgoing = self.preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
         if outcome is None:
-            outcome, note = self._get_initial_outcome(outgoing)
+            outcome, note = self._get_initial_outcome(incoming.raw, outgoing)
             self._risks.add(outgoing, is_sent=not note)
         entry = Entry(
             incoming.digest,
@@ -161,7 +162,9 @@ class MessageIntake:
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
 
-    def _get_initial_outcome(self, outgoing: Outgoing) -> tuple[MessageOutcome, str]:
+    def _get_initial_outcome(self, message: Delivery, outgoing: Outgoing) -> tuple[MessageOutcome, str]:
+        if obstacle := self._risks.check_protocol(message, outgoing):
+            return MessageOutcome.HELD, obstacle
         if self.preparer.deletes:
             return MessageOutcome.DELETED, ""
         if outgoing.held:

@@ -26,7 +26,7 @@ _Parts = dict[tuple[Part, str], Field]
 
 _MAX_LISTED: Final = 200
 _MAX_VALUE_LENGTH: Final = 120
-_PROPERTY_NAMES: Final = tuple(field.name for field in fields(Properties) if field.name != "headers")
+_PROPERTY_NAMES: Final = tuple(field.name for field in fields(Properties) if field.name not in {"headers", "amqp10"})
 
 
 @dataclass(frozen=True, slots=True)

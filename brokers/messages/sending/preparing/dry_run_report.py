@@ -47,13 +47,12 @@ class RiskCode(StrEnum):
     UNEXPECTED_SOURCE = "unexpected_source"
     RETRIES_UNKNOWN = "retries_unknown"
     FEDERATED = "federated"
-    AMQP10 = "amqp10"
-    MQTT = "mqtt"
+    PROTOCOL = "protocol"
 
 
 @dataclass(frozen=True, slots=True)
 class Risk:
-    """A warning that holds no message back."""
+    """A warning about a job. Only with `PROTOCOL` are messages held back."""
 
     code: RiskCode
     title: str

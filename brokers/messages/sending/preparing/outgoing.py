@@ -4,7 +4,7 @@
   drop the message or crash the queue.
 - The CC and BCC headers are removed to avoid duplicates.
 - `expiration` is removed if the message was dead-lettered.
-- `user_id` is removed unless the publishing user has the impersonator tag.
+- `user_id` is removed if it names another user, unless the publishing user has the impersonator tag.
 - What a client library changed when the message failed is undone, unless the target is another dead-letter queue.
   A work queue's backlog keeps its retry counters.
 - Warren's own headers start anew if the message only inherited them.
@@ -131,6 +131,7 @@ class MessagePreparer:
         *,
         hold_after: int,
         impersonates: bool,
+        username: str = "",
         edit: Edit | None = None,
         sources: SourceFinder | None = None,
         reader: ContentReader | None = None,
@@ -147,6 +148,7 @@ class MessagePreparer:
         self.deletes = target is None
         self._token = token
         self._hold_after = hold_after
+        self._username = username.encode() or None
         self._drop = _DROP if impersonates else _DROP_WITH_USER
         self._replay = encode_value(Field("S", token.encode()))
         self._sent_by_header = encode_header_name(SENT_BY) + self._replay
@@ -205,7 +207,8 @@ class MessagePreparer:
             publish_id = _encode_text(f"{self._token}-{number}")
             own = _encode_text(key) if key else earlier_key or publish_id
             table = b"".join((table, _KEY_NAME, own, _PUBLISH_NAME, publish_id, plan.headers))
-            properties = replace_headers(properties, table, plan.drop)
+            is_own_user = self._username is not None and get_text_property(properties, "user_id") == self._username
+            properties = replace_headers(properties, table, plan.drop & _DROP if is_own_user else plan.drop)
             if self._header_edits:
                 properties = apply_header_edits(properties, self._header_edits)
             message_id = get_text_property(message.properties, "message_id") or b""

@@ -10,9 +10,7 @@ from brokers.messages.sending.preparing.outgoing import ArchivePreparer, Message
 from brokers.messages.sending.routing.chooser import DestinationChooser
 from brokers.messages.sending.routing.consumers import TargetConsumers
 from brokers.messages.sending.routing.exchanges import TargetExchanges
-from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
@@ -32,15 +30,12 @@ def build_message_preparer(
     reader = load_content_reader(spec.queue)
     if not isinstance(spec, ReplaySpec):
         return MessagePreparer(None, token, hold_after=HOLD_NONE, impersonates=False, sources=sources, reader=reader)
-    keeps_user = _has_impersonator_tag(target)
-    if edit is not None and not keeps_user:
-        username = get_amqp_address(target, spec.target_vhost).username
-        keeps_user = get_text_property(edit.properties, "user_id") == username.encode()
     return MessagePreparer(
         spec.target,
         token,
         hold_after=spec.hold_after,
-        impersonates=keeps_user,
+        impersonates=_has_impersonator_tag(target),
+        username="" if target.amqp_external else target.acting_username or target.username,
         edit=edit,
         sources=sources,
         reader=reader,

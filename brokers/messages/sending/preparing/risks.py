@@ -1,15 +1,17 @@
 """Finds what can go wrong in the application although RabbitMQ confirms every message, for a dry run and its job."""
 
 from collections import defaultdict
-from functools import cache
+from functools import cache, cached_property
 from typing import Final
 
 from brokers.messages.ledger.spec import Spec
-from brokers.messages.reading.queues import amqp10_use
+from brokers.messages.models import ProtocolQuestion, QueueProtocol, describe_protocol_question, load_queue_protocol
 from brokers.messages.sending.preparing.dry_run_report import RetryQuestion, Risk, RiskCode
 from brokers.messages.sending.preparing.outgoing import Outgoing
 from brokers.messages.sending.routing.choices import RETRIES, load_choice
-from brokers.messages.sending.routing.consumers import fetch_consumers
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.properties import edit_properties, get_original
+from brokers.rabbitmq.amqp10.connection import has_amqp10
 from brokers.rabbitmq.permissions.model import PermissionRow
 from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.registry.models import Broker
@@ -17,20 +19,12 @@ from brokers.topology.reading import Topology
 
 # Each queue costs a request.
 _MAX_QUEUES: Final = 20
-# RabbitMQ gives this `type` property, with its length byte, to a message whose body has no AMQP 0-9-1 form.
-_AMQP10_TYPE: Final = b"\x08amqp-1.0"
 _UNEXPECTED_SOURCE: Final = Risk(
     RiskCode.UNEXPECTED_SOURCE,
     "The source queue’s failures don’t lead here now",
     "Warren follows the headers. Check that the target is where these messages failed.",
 )
 _FEDERATED: Final = "That creates objects on the upstream, and blocks its replays. Exclude warren.replay.* exchanges."
-_MQTT: Final = Risk(
-    RiskCode.MQTT,
-    "Message fields can be lost",
-    "MQTT 5 messages lose the payload format indicator. User properties are sorted, and a repeated name keeps only its "
-    "first value.",
-)
 
 
 class RiskCheck:
@@ -39,19 +33,33 @@ class RiskCheck:
     def __init__(self, spec: Spec, source: Broker, target: Broker, topology: Topology) -> None:
         self._spec = spec
         self._source = source
+        self._obstacle = ""
+        self._is_old_target = bool(spec.target and topology.version) and not has_amqp10(topology.version)
         self._target = target
         self._topology = topology
-        self._source_queues: set[str] = set()
         self._replay_exchanges: set[bytes] = set()
         # For each queue whose route depends on its consumer's retries: the permissions that would allow them, by user.
         self._asked: defaultdict[str, dict[str, PermissionRow]] = defaultdict(dict)
         self.refused_queues: set[str] = set()
         self.unanswered_queues: set[str] = set()
-        self._has_amqp10_body = False
         self._has_unexpected_source = False
-        self._get_consumers = cache(fetch_consumers)
         self._get_federation_policy = cache(self._find_federation_policy)
-        self._has_amqp10_clients = cache(self._check_clients)
+
+    def check_protocol(self, message: Delivery, outgoing: Outgoing) -> str:
+        """Return why a handler might not get the same message, unless a user has accepted that."""
+        obstacle = message.obstacle if self._needs_exact_form else ""
+        if self._is_old_target and get_original(outgoing.properties):
+            if self._protocol.accepts_differences:
+                outgoing.properties = edit_properties(outgoing.properties, drop=frozenset({"amqp10"}))
+            else:
+                obstacle = str(ProtocolQuestion.OLD_TARGET.label)
+        self._obstacle = self._obstacle or obstacle
+        return obstacle
+
+    def add_saved_question(self) -> None:
+        """A preview needs this, because a peek doesn't store which of its messages have an obstacle."""
+        if self._needs_exact_form and not self._spec.from_archive:
+            self._obstacle = describe_protocol_question(self._source.pk, self._spec.vhost, self._spec.queue)
 
     def add(self, outgoing: Outgoing, *, is_sent: bool) -> None:
         destination = outgoing.destination
@@ -62,9 +70,6 @@ class RiskCheck:
         if not is_sent:
             return
         source = outgoing.source
-        self._source_queues.add(source.queue)
-        if _AMQP10_TYPE in outgoing.properties:
-            self._has_amqp10_body = True
         if source.is_unexpected and self._spec.target and not self._spec.target.is_named:
             self._has_unexpected_source = True
         if destination.unanswered_queue:
@@ -93,27 +98,17 @@ class RiskCheck:
         ]
         if self._has_unexpected_source:
             risks.append(_UNEXPECTED_SOURCE)
-        if not self._spec.deletes and self._uses_amqp10():
-            # Stored messages have lost the fields already.
-            detail = amqp10_use.LOST_FIELDS if self._spec.from_archive else amqp10_use.WARNING
-            risks.append(Risk(RiskCode.AMQP10, "Message fields can be lost", detail))
-        uses_mqtt = any(name.startswith("mqtt-subscription-") for name in self._source_queues)
-        if not self._spec.deletes and uses_mqtt:
-            risks.append(_MQTT)
+        if self._obstacle:
+            risks.append(Risk(RiskCode.PROTOCOL, "Some messages stay where they are", self._obstacle))
         return tuple(dict.fromkeys(risks))
 
-    def _uses_amqp10(self) -> bool:
-        # The names come from headers, so they can be anything.
-        names = sorted(self._source_queues & self._topology.queues.keys())[:_MAX_QUEUES]
-        version = self._topology.version
-        is_converted = self._has_amqp10_body and bool(version) and amqp10_use.stores_amqp10(version)
-        return is_converted or self._has_amqp10_clients(*names)
+    @cached_property
+    def _protocol(self) -> QueueProtocol:
+        return load_queue_protocol(self._source.pk, self._spec.vhost, self._spec.queue)
 
-    def _check_clients(self, *names: str) -> bool:
-        spec = self._spec
-        consumers = (one for name in names for one in self._get_consumers(self._source, spec.vhost, name))
-        is_known = amqp10_use.has_amqp10_clients(self._source.pk, spec.vhost, spec.queue, names)
-        return is_known or any(one.uses_amqp10 for one in consumers)
+    @property
+    def _needs_exact_form(self) -> bool:
+        return not self._spec.deletes or self._spec.archives or self._spec.keeps_undo
 
     def _describe_unknown_retries(self, queue: str) -> Risk:
         kept = "Undo will not keep the originals."

@@ -12,8 +12,17 @@ from brokers.messages.content.replay_headers import DROPPED_HEADERS
 from brokers.messages.identity import COUNT_HEADERS
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
-from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties, edit_properties, get_raw_headers
+from brokers.rabbitmq.amqp.properties import (
+    Properties,
+    decode_headers,
+    decode_properties,
+    edit_properties,
+    get_original,
+    get_raw_headers,
+)
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.amqp10.connection import has_amqp10
+from brokers.rabbitmq.amqp10.message import build_payload
 from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, FAILED_IN, build_origin_headers, find_message_origin
 from brokers.rabbitmq.versions import parse_major_minor_version
 
@@ -24,6 +33,10 @@ _COPIES: Final = frozenset({b"CC", b"BCC"})
 _EXPIRATION: Final = re.compile(rb"\+?[0-9]{1,18}")
 # Ten years. A larger value makes the broker close the channel (measured on 3.10, 4.0 and 4.3).
 _LONGEST_MS: Final = 315_360_000_000
+_NEEDS_AMQP10: Final = (
+    "An AMQP 1.0 message requires RabbitMQ 4.0 or later. To publish it over AMQP 0-9-1, without its types and with "
+    "fields such as subject as headers, remove properties.amqp10."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +74,7 @@ def check_message(
     """Run `check_properties`, and check that the result fits in one AMQP frame."""
     checked = check_properties(message, rules, keeps_deaths=keeps_deaths)
     max_size = frame_max - HEADER_OVERHEAD
-    if checked.refusal or len(checked.properties) <= max_size:
+    if checked.refusal or len(checked.properties) <= max_size or get_original(checked.properties):
         return checked
     if keeps_deaths:
         return check_message(message, rules, frame_max)
@@ -91,22 +104,13 @@ def check_properties(message: RawMessage, rules: PublishRules, *, keeps_deaths: 
         )
     try:
         decoded = decode_properties(properties)
-        headers = decoded.headers or ()
-        for name, value in headers:
-            if name in _COPIES and value.tag != "A":
-                return CheckedProperties(
-                    properties, f"The {name.decode()} header must be an array, or RabbitMQ rejects the message."
-                )
-        if decoded.expiration is not None and not _EXPIRATION.fullmatch(decoded.expiration):
-            text = decoded.expiration[:40].decode(errors="replace")
-            return CheckedProperties(properties, f"The expiration must be a number of milliseconds, not {text!r}.")
-        if decoded.expiration is not None and int(decoded.expiration) > _LONGEST_MS:
-            return CheckedProperties(properties, "The expiration exceeds RabbitMQ's limit of ten years.")
-        if decoded.delivery_mode not in {None, 1, 2} and parse_major_minor_version(rules.version) < (4, 0):
-            return CheckedProperties(properties, f"The delivery_mode must be 1 or 2, not {decoded.delivery_mode}.")
+        if refusal := _find_refusal(decoded, rules):
+            return CheckedProperties(properties, refusal)
+        if decoded.amqp10 is not None:
+            build_payload(properties, b"")
         is_foreign = decoded.user_id is not None and not rules.accepts_user(decoded.user_id)
         drop = frozenset({"user_id"}) if is_foreign else frozenset()
-        names = {name for name, _ in headers}
+        names = {name for name, _ in decoded.headers or ()}
         died = not keeps_deaths and not names.isdisjoint(DEATH_HEADERS)
         dropped = (DROPPED_HEADERS if died else COUNT_HEADERS) | {_OFFSET}
         if not drop and names.isdisjoint(dropped):
@@ -115,6 +119,22 @@ def check_properties(message: RawMessage, rules: PublishRules, *, keeps_deaths: 
         return CheckedProperties(edit_properties(properties, drop=drop, drop_headers=dropped, set_headers=history))
     except CodecError as error:
         return CheckedProperties(properties, f"The properties can't be read: {error}")
+
+
+def _find_refusal(decoded: Properties, rules: PublishRules) -> str:
+    if decoded.amqp10 is not None and rules.version and not has_amqp10(rules.version):
+        return _NEEDS_AMQP10
+    for name, value in decoded.headers or ():
+        if name in _COPIES and value.tag != "A":
+            return f"The {name.decode()} header must be an array, or RabbitMQ rejects the message."
+    if decoded.expiration is not None and not _EXPIRATION.fullmatch(decoded.expiration):
+        text = decoded.expiration[:40].decode(errors="replace")
+        return f"The expiration must be a number of milliseconds, not {text!r}."
+    if decoded.expiration is not None and int(decoded.expiration) > _LONGEST_MS:
+        return "The expiration exceeds RabbitMQ's limit of ten years."
+    if decoded.delivery_mode not in {None, 1, 2} and parse_major_minor_version(rules.version) < (4, 0):
+        return f"The delivery_mode must be 1 or 2, not {decoded.delivery_mode}."
+    return ""
 
 
 def strip_death_history(properties: bytes) -> bytes:

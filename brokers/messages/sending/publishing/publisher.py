@@ -11,11 +11,12 @@ from brokers.core import clock
 from brokers.messages.reading.queues.facts import fetch_broker_version, fetch_management_user_tags
 from brokers.messages.sending.publishing.property_checks import PublishRules, check_message
 from brokers.messages.sending.routing.exchanges import TargetExchanges
-from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
+from brokers.rabbitmq.amqp.channel import ReturnedMessage
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
+from brokers.rabbitmq.amqp10.publishing import Publisher
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, UnreachableError, quote_name
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -112,7 +113,7 @@ class _Publisher:
         self._exchange, self._key = exchange, key
         self._rules = rules
         self._refusals = RefusalTracker()
-        self._channel = self._open_channel()
+        self._channel = Publisher(self._connection)
         self._window, self._alone = 1, _ALONE
         self._closed = 0
         self._heard_at = clock.monotonic()
@@ -157,6 +158,7 @@ class _Publisher:
         raised.
         """
         try:
+            self._channel.process()
             self._connection.process_events(wait_s)
             self._process_confirms()
             if self._in_flight and clock.monotonic() - self._heard_at > _CONFIRMED_WITHIN_S:
@@ -169,6 +171,7 @@ class _Publisher:
 
     def _process_confirms(self) -> None:
         channel = self._channel
+        channel.process()
         while channel.returned:
             self._handle_returned_message(channel.returned.popleft())
         while channel.confirms:
@@ -225,7 +228,7 @@ class _Publisher:
         if self._closed >= _MOST_CLOSED or self._connection.error is not None:
             raise error
         self._window, self._alone = 1, _ALONE
-        self._channel = self._open_channel()
+        self._channel = Publisher(self._connection)
 
     def _fail_unconfirmed_messages(self, fate: PublishStatus, reason: str) -> None:
         if fate is PublishStatus.UNCONFIRMED:
@@ -248,8 +251,3 @@ class _Publisher:
             f"{self._connection.where} is blocking publishers: {self._connection.blocked}.",
             "Free up memory or disk space on the nodes, or wait for consumers to catch up.",
         )
-
-    def _open_channel(self) -> Channel:
-        channel = self._connection.channel()
-        channel.enable_confirms()
-        return channel

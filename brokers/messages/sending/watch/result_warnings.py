@@ -7,7 +7,6 @@ from collections.abc import Mapping
 
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.ledger.state import ReplayState
-from brokers.messages.reading.queues.amqp10_use import LOST_FIELDS
 from brokers.messages.sending.preparing.dry_run_report import RiskCode
 
 _POSSIBLE_LOSS = (
@@ -27,7 +26,10 @@ RETRIES_REFUSED = (
 _RISKS: dict[str, str] = {
     RiskCode.RETRIES_UNKNOWN: RETRIES_UNKNOWN,
     RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",
-    RiskCode.AMQP10: LOST_FIELDS,
+    RiskCode.PROTOCOL: (
+        "Messages were held back because their consumer might not get the same message. Answer under Message protocol "
+        "in the queue’s menu (`PUT …/protocol` in the API), and start again."
+    ),
 }
 
 

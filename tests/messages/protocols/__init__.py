@@ -1,0 +1,1 @@
+"""A handler gets the same message again, in any protocol."""

@@ -1,0 +1,129 @@
+"""RabbitMQ closes a consumer's connection at a message that it can't convert to the consumer's protocol."""
+
+from decimal import Decimal
+
+import pika
+import pytest
+
+from brokers.messages.jobs.archive.archiving import archive_messages
+from brokers.messages.ledger.spec import Target
+from brokers.messages.models import ArchivedMessage, load_queue_protocol
+from brokers.messages.reading import lock_cleanup
+from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.messages.reading.protocols.choice import UnreadableQueueError
+from brokers.messages.reading.read_decision import PeekRefusedError
+from brokers.messages.store.contents import read_content
+from tests.support.messages.amqp10 import NULL, UUID, build_message
+from tests.support.messages.collecting import collect_now, confirm_collecting
+from tests.support.messages.dead_letters import replay as run_replay
+from tests.support.messages.scans import read_messages, scan_queue
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.amqp10, pytest.mark.timeout(400)]
+BODIES = [b"%d" % number for number in range(10)]
+CASES = {
+    "uuid": ("0-9-1", {3: "uuid", 4: "uuid", 8: "uuid"}),
+    "decimal": ("1.0", {0: "decimal", 6: "null"}),
+    "all": ("0-9-1", {2: "uuid", 5: "decimal", 6: "uuid", 9: "null"}),
+}
+
+
+def fill(shop, kinds, queue="dead"):
+    for number, body in enumerate(BODIES):
+        kind = kinds.get(number)
+        if kind == "uuid":
+            shop.app.publish([build_message(body, application={"tenant": UUID})], "", queue)
+        elif kind == "null":
+            shop.app.publish([build_message(body, annotations={"x-note": NULL})], "", queue)
+        else:
+            headers = {"price": Decimal("1.5")} if kind else {"table": {"a": 1}}
+            shop.channel.basic_publish("", queue, body, pika.BasicProperties(delivery_mode=2, headers=headers))
+
+
+@pytest.fixture(params=CASES)
+def kinds(request, shop):
+    handler, kinds = CASES[request.param]
+    shop.show_consumers(work=(handler,))
+    fill(shop, kinds)
+    return kinds
+
+
+def peek(shop, queue="dead"):
+    return [message.raw.body for message in peek_queue(shop.row, shop.vhost, queue, 100).messages]
+
+
+def list_archived_bodies():
+    return [read_content(row).body for row in ArchivedMessage.objects.filter(place="here").order_by("pk")]
+
+
+def test_peek_reads_all_messages_in_order(shop, kinds):
+    assert peek(shop) == BODIES
+    assert [message.raw.body for message in read_messages(scan_queue(shop.row, shop.vhost), range(11))] == BODIES
+    shop.wait("dead", 10)
+
+
+def test_replay_moves_all_messages(shop, kinds):
+    shop.channel.queue_declare("parked", durable=True)
+    assert shop.run(target=Target("queue", queue="parked")).counts["sent"] == 10
+    assert shop.count("dead") == 0
+    assert peek(shop, "parked") == BODIES
+
+
+def test_archive_takes_all_messages_and_then_reads_as_usual(shop, kinds):
+    assert len(archive_messages(shop.row, shop.vhost, "dead", 10, "maya").ids) == 10
+    assert list_archived_bodies() == BODIES
+    fill(shop, {})
+    assert peek(shop) == BODIES
+    assert load_queue_protocol(shop.row.pk, shop.vhost, "dead").failed_over == []
+
+
+@pytest.mark.parametrize("kinds", ["uuid", "all"], indirect=True)
+def test_repeated_peeks_lose_no_message(shop, kinds):
+    for _ in range(22 if shop.kind == "quorum" else 2):
+        try:
+            peek(shop)
+        except UnreadableQueueError:
+            assert "decimal" in kinds.values()
+        except PeekRefusedError:
+            assert shop.broker.release < (4, 3)
+    wait_until(lambda: shop.count("dead") + len(list_archived_bodies()) == 10, 30, "all messages are there")
+
+
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
+def test_collecting_goes_on(shop, kinds):
+    confirm_collecting(shop.row, shop.vhost, "dead")
+
+    def collect():
+        collect_now(shop.row)
+        return len(list_archived_bodies()) == 10
+
+    wait_until(collect, 20, "all messages are archived")
+    assert list_archived_bodies() == BODIES
+
+
+@pytest.mark.parametrize("shop", ["quorum"], indirect=True)
+@pytest.mark.parametrize("limit", [0, 1])
+def test_safety_queue_is_archived_whole(shop, limit):
+    shop.channel.queue_delete("dead")
+    shop.channel.queue_declare("dead", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": limit})
+    shop.show_consumers(work=("0-9-1",))
+    fill(shop, {0: "uuid"})
+    shop.channel.queue_declare("parked", durable=True)
+    run_replay(shop.row, shop.vhost, target=Target("queue", queue="parked"))
+    wait_until(lambda: not lock_cleanup.release_abandoned_locks(), 60, "the safety queue is gone")
+    assert shop.count("dead") + shop.count("parked") + len(list_archived_bodies()) == 10
+
+
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
+@pytest.mark.parametrize("handler", ["", "0-9-1"])
+def test_stream_is_read_whole(shop, handler):
+    shop.channel.queue_declare("events", durable=True, arguments={"x-queue-type": "stream"})
+    fill(shop, {2: "uuid", 6: "uuid"}, "events")
+    if handler:
+        load_queue_protocol(shop.row.pk, shop.vhost, "events").save_changes(chosen=handler)
+    report = peek_queue(shop.row, shop.vhost, "events", 100)
+    assert [(message.offset, message.raw.body) for message in report.messages] == list(enumerate(BODIES))
+    assert peek_queue(shop.row, shop.vhost, "events", 2, 6).messages[1].raw.body == b"7"
+    exported = []
+    peek_queue(shop.row, shop.vhost, "events", 100, each=exported.append)
+    assert [message.raw for message in exported] == [message.raw for message in report.messages]
