@@ -22,6 +22,8 @@ from brokers.rabbitmq.dead_letters.deaths import DEATH
 # The `type` of a message whose body consists of encoded sections. RabbitMQ's own conversion uses it too.
 ENCODED_BODY: Final = b"amqp-1.0"
 _PLAIN_BODIES: Final = frozenset({codec.BINARY, codec.STRING, codec.BINARY + codec.WIDE, codec.STRING + codec.WIDE})
+_ROUTE: Final = (b"x-exchange", b"x-routing-key")
+_EMPTY: Final = codec.encode("")
 _DEATH_TIME: Final = re.compile(rb"(?<=st-time\x83).{8}", re.DOTALL)
 
 
@@ -29,7 +31,7 @@ def read_payload(tag: int, payload: bytes) -> Delivery:
     """Convert a delivery. Sections that Warren can't read become the body, so nothing is lost."""
     message = Delivery(tag, False, b"", b"")
     values: dict[str, bytes] = {}
-    headers: list[bytes] = []
+    headers = b""
     kept: list[Section] = []
     start = 0
     try:
@@ -42,7 +44,10 @@ def read_payload(tag: int, payload: bytes) -> Delivery:
                 message.redelivered, header_values = _read_header(section.value)
                 values |= header_values
             elif section.code == s.ANNOTATIONS:
-                kept += _read_annotations(section.value, message, headers)
+                # Without the milliseconds, which x-death lacks too, most dead letters have the same annotations.
+                rounded = _DEATH_TIME.sub(_round_down_to_second, section.value)
+                message.exchange, message.routing_key, headers, has_own = _read_annotations(rounded)
+                kept = [_list_own_annotations(section.value)] if has_own else []
             start += len(section.descriptor) + len(section.value)
         bare, message.body = _cut_out_body(bare)
         entries = s.list_entries(kept + bare)
@@ -59,7 +64,7 @@ def read_payload(tag: int, payload: bytes) -> Delivery:
         else:
             table.append(b"%c%b%b" % (len(name), name, field))
     original = b"".join([section.descriptor + section.value for section in kept + bare])
-    message.properties = join_properties(values, b"".join(table + headers), original)
+    message.properties = join_properties(values, b"".join(table) + headers, original)
     return message
 
 
@@ -75,27 +80,30 @@ def _read_header(encoded: bytes) -> tuple[bool, dict[str, bytes]]:
     return not is_first, values
 
 
-def _read_annotations(encoded: bytes, message: Delivery, headers: list[bytes]) -> list[Section]:
-    """Read the route into `message`, add the transient annotations to `headers`, and return the publisher's."""
-    own: list[bytes] = []
-    transient: dict[bytes, bytes] = {}
-    for key, value in s.iter_pairs(encoded):
-        name = to_text(key)
-        if name == b"x-exchange":
-            message.exchange = to_text(value)[:255]
-        elif name == b"x-routing-key":
-            message.routing_key = to_text(value)[:255]
-        elif s.is_transient(name):
-            transient[name] = value
-        else:
-            own += (key, value)
+@lru_cache(maxsize=64)
+def _read_annotations(encoded: bytes) -> tuple[bytes, bytes, bytes, bool]:
+    """Return the exchange, the routing key, the transient annotations as headers, and whether there are others."""
+    annotations = {to_text(key): value for key, value in s.iter_pairs(encoded)}
+    exchange, routing_key = (to_text(annotations.pop(name, _EMPTY))[:255] for name in _ROUTE)
+    transient = {name: value for name, value in annotations.items() if s.is_transient(name)}
+    has_own = len(transient) < len(annotations)
+    headers = []
     if deaths := transient.pop(b"x-opt-deaths", None):
         # A message that was put back has its earlier history in an annotation of this name.
         transient.pop(DEATH, None)
-        headers.append(_convert_deaths(_DEATH_TIME.sub(_round_down_to_second, deaths)))
+        headers.append(_convert_deaths(deaths))
     # RabbitMQ's order changes with the delivery counts, and the digest must not.
     headers += [_convert_annotation(*pair) for pair in sorted(transient.items())]
-    return [Section(s.ANNOTATIONS, b"\x00\x53\x72", codec.join_map(own))] if own else []
+    return exchange, routing_key, b"".join(headers), has_own
+
+
+def _list_own_annotations(encoded: bytes) -> Section:
+    own: list[bytes] = []
+    for key, value in s.iter_pairs(encoded):
+        name = to_text(key)
+        if name not in _ROUTE and not s.is_transient(name):
+            own += (key, value)
+    return Section(s.ANNOTATIONS, s.describe(s.ANNOTATIONS, b""), codec.join_map(own))
 
 
 def _round_down_to_second(time_ms: re.Match[bytes]) -> bytes:

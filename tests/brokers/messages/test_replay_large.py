@@ -20,7 +20,9 @@ from tests.support.messages.dead_letters import Shop, register_test_broker, repl
 @pytest.mark.parametrize(("count", "outcome"), [(1, MessageOutcome.REFUSED), (2, MessageOutcome.DOUBT)])
 def test_size_error_rejects_a_message_only_if_published_alone(count, outcome):
     tags = iter(range(1, 9))
-    channel = SimpleNamespace(connection=None, error=None, publish_refusal=b"", publish=lambda *_: next(tags), process=list)
+    channel = SimpleNamespace(
+        connection=None, error=None, publish_refusal=b"", publish=lambda *_: next(tags), process=list
+    )
     out = SimpleNamespace(edited_body=None, exchange=b"", routing_key=b"work", properties=b"")
     source = SimpleNamespace(raw=SimpleNamespace(body=b""))
     flight, batch = (
