@@ -4,7 +4,7 @@
 TAP_PREFIX = "warren.tap."
 TAP_CONNECTION_NAME = "Warren: tap"
 TAP_CONSUMER_TAG = "warren-tap"
-OWN_QUEUE_PREFIXES = ("warren.safety.", "warren.compare.", "warren.probe.", "warren.load.", "warren.usage.", TAP_PREFIX)
+OWN_QUEUE_PREFIXES = ("warren.safety.", "warren.probe.", "warren.load.", "warren.usage.", TAP_PREFIX)
 # A fanout exchange that is bound to one queue, so that a replay reaches that queue with any routing key. A private
 # binding key on an application's exchange has the same name.
 REPLAY_EXCHANGE_PREFIX = "warren.replay."

@@ -25,7 +25,7 @@ def install_libraries(program: str) -> None:
 
 def prepare_program(program: str) -> list[str]:
     """Return the command that runs an interpreter or a compiled application. Raises UnavailableError."""
-    if program == "spring":
+    if program in {"spring", "amqp10_java"}:
         jar = _build_once(program, _run_maven) / "target/shop.jar"
         # The application starts sooner without the optimizing compiler.
         return ["java", "-XX:TieredStopAtLevel=1", "-jar", str(jar)]

@@ -221,6 +221,18 @@ _RELEASE = (
         "-k",
         f"test_collecting and (sqlite or {NEWEST})",
     ),
+    Stage(
+        "amqp10",
+        "The kill and conservation tests over AMQP 1.0",
+        _pytest(
+            _CONSERVATION,
+            "soak/test_replay_kills.py",
+            "brokers/messages/test_node_dies.py",
+            "brokers/messages/test_rolling_restart.py",
+        ),
+        (NEWEST,),
+        {"PYTHONPATH": str(ROOT / "tests/support/forced_amqp10")},
+    ),
     _slow_tests("navigation", "Navigation, live pages and the API", "core overview shell", markers=_SLOW_ONCE),
     _slow_tests(
         "permissions",

@@ -1,6 +1,7 @@
 """A real client gets a replayed message as it first did, apart from what a user has accepted."""
 
 import re
+import subprocess
 import uuid
 from contextlib import closing
 
@@ -8,9 +9,12 @@ import pytest
 
 from brokers.messages.ledger.spec import Target
 from brokers.messages.models import load_queue_protocol
+from tests.apps.builds import prepare_program
 from tests.apps.deliveries import find_differences
 from tests.messages.auto_scans.site import poll_now
+from tests.support.installs.downloads import UnavailableError, skip_unavailable
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.slow, pytest.mark.version(number="4.3"), pytest.mark.django_db(transaction=True)]
 COUNT = 10
@@ -67,3 +71,22 @@ def test_proton_messages_stay_the_same(clients, node, shop):
     with closing(clients.Amqp10Client(node, shop.vhost, tenant=uuid.uuid4())) as client:
         deliveries = reject_messages(client, shop)
         assert replay_and_compare(client, shop, register_test_broker(node), deliveries) == {"ttl"}
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("shop", ["classic", "quorum"], indirect=True)
+def test_java_client_messages_stay_the_same(node, shop):
+    try:
+        command = prepare_program("amqp10_java")
+    except UnavailableError as error:
+        skip_unavailable(str(error))
+    uri = f"{node.amqp.rpartition('/')[0]}/{shop.vhost}"
+    with subprocess.Popen([*command, uri, str(COUNT)], stdout=subprocess.PIPE, text=True) as program:
+        try:
+            shop.wait("dead", COUNT, 60)
+            assert replay(register_test_broker(node), shop.vhost, target=TARGET).counts["sent"] == COUNT
+            deliveries = program.communicate(timeout=scale_timeout(60))[0].splitlines()
+        finally:
+            program.kill()
+    assert "ParcelLost" in deliveries[0]
+    assert deliveries[COUNT:] == deliveries[:COUNT]

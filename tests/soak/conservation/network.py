@@ -15,11 +15,14 @@ from tests.support.waiting import wait_until
 
 # The class and method IDs of connection.open, which the vhost follows.
 _OPEN = b"\x00\x0a\x00\x28"
-# Those of basic.consume and basic.get.
-_READ = re.compile(b"\x00\x3c\x00[\x14\x46]")
-# A basic.ack frame from its size on, and the start of a basic.publish.
-_ACK = b"\x00\x00\x00\x0d\x00\x3c\x00\x50"
-_PUBLISH = b"\x00\x3c\x00\x28\x00\x00"
+# AMQP 1.0 has the vhost in a string, after the string's length.
+_AMQP10_VHOST = re.compile(b"\xa1(.)vhost:", re.DOTALL)
+# Those of basic.consume and basic.get, or an AMQP 1.0 source that is a queue.
+_READ = re.compile(b"\x00\x3c\x00[\x14\x46]|\x00\x53\x28\xd0.{8}\xa1./queues/", re.DOTALL)
+# A basic.ack frame from its size on, or the outcome `accepted`.
+_ACK = re.compile(b"\x00\x00\x00\x0d\x00\x3c\x00\x50|\x41\x00\x53\x24\xd0")
+# The start of a basic.publish, or the end of an unsettled transfer and the start of its header section.
+_PUBLISH = re.compile(b"\x00\x3c\x00\x28\x00\x00|\x43\x42\x42\x00\x53\x70")
 
 
 @dataclass
@@ -34,8 +37,9 @@ class Hold:
     disconnects: bool = False
 
     def forward(self, broker: socket.socket, data: bytes) -> None:
-        self.publishes -= data.count(_PUBLISH)
-        is_due = _ACK in data or (_PUBLISH in data and self.publishes <= 0)
+        publishes = len(_PUBLISH.findall(data))
+        self.publishes -= publishes
+        is_due = _ACK.search(data) or (publishes and self.publishes <= 0)
         if self.is_reached.is_set() or (is_due and self.loses_data):
             self._wait()
         broker.sendall(data)
@@ -130,6 +134,8 @@ class _Relay(socketserver.BaseRequestHandler):
     def _send_to_broker(self, broker: socket.socket, data: bytes) -> None:
         if not self.vhost and (arguments := data.partition(_OPEN)[2]):
             self.vhost = arguments[1 : 1 + arguments[0]].decode()
+        if not self.vhost and (found := _AMQP10_VHOST.search(data)):
+            self.vhost = data[found.start() + 2 :][: found[1][0]].decode().removeprefix("vhost:")
         if not self.has_read and _READ.search(data):
             with self.server.read_locks[self.vhost]:
                 self.has_read = True

@@ -34,7 +34,8 @@ class Comparison:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._queue = f"warren.compare.{secrets.token_hex(8)}".encode()
+        # Older installations grant the configure permission only for `^warren\.safety\.`.
+        self._queue = f"warren.safety.compare.{secrets.token_hex(8)}".encode()
         self._channels: tuple[Publisher, Channel] | None = None
         self._is_refused = False
         # The 1.0 properties by the key of the 0-9-1 form. None if different messages have that form.
