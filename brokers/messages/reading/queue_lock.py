@@ -64,6 +64,9 @@ class QueueLock:
 
     def __init__(self, broker: Broker, row: QueueHold, lease: Lease) -> None:
         self.broker = broker
+        self.vhost = row.vhost
+        self.queue = row.queue
+        self.job_id = row.job_id
         self.in_doubt: set[bytes] = set()
         # The number of messages that were saved from the safety queue to the archive.
         self.rescued = 0
@@ -89,10 +92,6 @@ class QueueLock:
     @property
     def interruptions(self) -> int:
         return self._row.interruptions
-
-    @property
-    def job_id(self) -> int | None:
-        return self._row.job_id
 
     @contextmanager
     def begin_read(self, info: QueueInfo) -> Iterator[None]:

@@ -38,7 +38,7 @@ from brokers.messages.ledger.spec import (
 )
 from brokers.messages.models import ArchivedMessage, Place, QueueHold, Reason, Scan, ScanKind
 from brokers.messages.reading import queue_lock
-from brokers.messages.sending.preparing import preparation, put_back
+from brokers.messages.sending.preparing import put_back
 from brokers.messages.sending.publishing.property_checks import PublishRules
 from brokers.messages.store import segments
 from brokers.messages.store.undo_copies import get_ids_of_jobs_with_copies, iter_undo_copies
@@ -290,8 +290,7 @@ def test_search_and_erasure_agree_with_the_model(model, monkeypatch):
     monkeypatch.setattr(arrivals, "SEGMENT_MESSAGES", 3)
     monkeypatch.setattr(arrivals, "BLOCK_SEGMENTS", 2)
     monkeypatch.setattr(draft, "SMALL_READ", 4)
-    for module in (preparation, put_back):
-        monkeypatch.setattr(module, "get_amqp_address", lambda *_: SimpleNamespace(username="guest"))
+    monkeypatch.setattr(put_back, "get_amqp_address", lambda *_: SimpleNamespace(username="guest"))
     monkeypatch.setattr(put_back, "fetch_publish_rules", lambda *_: PublishRules("4.0.5", "guest"))
     monkeypatch.setattr(put_back, "fetch_queue_capacity", lambda *_: None)
 

@@ -6,8 +6,8 @@ from brokers.jobs import services as jobs
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.spec import ArchiveSpec, MessageSelection, Target
 from brokers.messages.models import ArchivedMessage
-from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
+from brokers.rabbitmq.amqp10.publishing import Publisher
 from dashboard.accounts.audit import ActionRefusedError
 from tests.brokers.messages.test_replay import SENT, counts
 from tests.support.messages.archive import put_back, read_body
@@ -75,7 +75,7 @@ def test_replay_and_search_match_the_same_messages(archived, vhost):
 def test_failed_unarchiving_leaves_the_messages_unchanged(archived, vhost, monkeypatch):
     source, shop = archived
     ArchivedMessage.objects.update(note="Kept for the auditor.")
-    monkeypatch.setattr(Channel, "publish", lambda *_, **__: _raise_connection_lost())
+    monkeypatch.setattr(Publisher, "publish", lambda *_, **__: _raise_connection_lost())
     with pytest.raises(ActionRefusedError):
         put_back(source, vhost, "dead", ArchivedMessage.objects.all())
     told = set(archiving.get_archived_messages(source, vhost, "dead").values_list("place", "note"))

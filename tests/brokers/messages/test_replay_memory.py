@@ -12,6 +12,7 @@ from brokers.messages.ledger.spec import Target
 from brokers.messages.reading.peek.streams import read_stream
 from brokers.messages.reading.queues import facts
 from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.amqp10.switching import Protocol
 from brokers.registry.connections import get_amqp_address
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 
@@ -81,7 +82,7 @@ def test_stream_is_read_a_few_messages_at_a_time(any_broker, vhost, shop):
         tracemalloc.start()
         try:
             offsets = []
-            for offset, _ in read_stream(connection, b"log", 30, None, None, None):
+            for offset, _ in read_stream(connection, Protocol.AMQP091, b"log", 30, None, None, None):
                 if not offsets:
                     # A slow reader lets the whole prefetch arrive.
                     deadline = time.monotonic() + 3

@@ -264,6 +264,7 @@ def test_archived_messages_are_flagged_if_they_may_have_been_sent(broker, vhost)
 
 def _die_before_the_confirms(flight):
     """Crash the worker after the broker has confirmed every publish, but before the confirms are recorded."""
+    flight.channel.process()
     if flight.channel.confirms and flight.channel.confirms[-1].tag == len(flight):
         raise KeyboardInterrupt
 

@@ -125,8 +125,8 @@ def _peek_locked_queue(
     Raises PeekRefusedError or BrokerError.
     """
     broker = hold.broker
-    vhost = info.record.vhost
-    queue = info.record.name
+    vhost = hold.vhost
+    queue = hold.queue
     if plan.method in {PeekMethod.REFUSE, PeekMethod.ARCHIVE}:
         raise PeekRefusedError(plan, info.facts, queue)
     if plan.may_archive_all:

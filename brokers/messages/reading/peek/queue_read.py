@@ -64,8 +64,8 @@ class PeekRun:
         protocols: ReadProtocols,
     ) -> None:
         self.broker = hold.broker
-        self.vhost = info.record.vhost
-        self.queue = info.record.name
+        self.vhost = hold.vhost
+        self.queue = hold.queue
         self.protocols = protocols
         self.info = info
         self.connection = connection

@@ -47,7 +47,7 @@ class QueueSurvey:
         self.memory_limit: MemoryLimit | None = None
         self._hold = hold
         self._info = info
-        self._queue = info.record.name
+        self._queue = hold.queue
         self._connections = connections
         self._by_whom = by_whom
         self._is_canceled = is_canceled
@@ -61,7 +61,7 @@ class QueueSurvey:
         self._count = count
         job_ids = hold.job_id, resolved_job_id
         choice = ProtocolChoice(
-            hold.broker, self._info.record.vhost, self._queue, asks_broker=not hold.is_automatic, job_ids=job_ids
+            hold.broker, hold.vhost, self._queue, asks_broker=not hold.is_automatic, job_ids=job_ids
         )
         if choice.row.lost_deliveries:
             self._require_deliveries(choice, 1)
