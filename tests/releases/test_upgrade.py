@@ -43,6 +43,7 @@ MIGRATED = {
     "auto_scans.0011_restore_constraints": {
         f"/tables/auto_scans_autoscanrule/{name}" for name in ("queue", "stored_selection")
     },
+    "auto_scans.0012_protocols": {"/tables/auto_scans_collectedqueue/accepts_amqp10"},
     "health.0004_drop_newest_only": {"/tables/health_newestonly"},
     "jobs.0010_drop_claim_count": {"/tables/jobs_job/claim_count"},
     "letters.0045_drop_plain_content": {

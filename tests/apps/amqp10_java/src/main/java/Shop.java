@@ -28,7 +28,7 @@ public class Shop {
         var message = publisher.message(new byte[] {(byte) number}).messageId(number).property("number", number);
         if (number % 2 == 0) {
           message.subject("ParcelLost").to("/queues/work").correlationId(UUID.randomUUID()).groupSequence(4)
-              .property("tenant", UUID.randomUUID()).property("price", BigDecimal.TEN).property("grade", 'a');
+              .property("tenant", UUID.randomUUID()).propertyDecimal64("price", BigDecimal.TEN).property("grade", 'a');
         }
         message.creationTime(1_700_000_000_123L).propertySymbol("kind", "order").propertyUnsigned("size", 7L)
             .property("x-region", "north").annotation("x-opt-trace", "abc");
