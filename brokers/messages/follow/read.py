@@ -163,7 +163,7 @@ class _Read:
             hold.renew(returned=ready)
         self.requested, self.raised_counts = ready, safety.raises_delivery_counts(info)
         info = replace(info, facts=replace(info.facts, ready=ready))
-        survey = QueueSurvey(hold, info, [connection], is_canceled=self._is_needed)
+        survey = QueueSurvey(hold, info, [connection], is_canceled=self._is_needed, is_for_peek=True)
         self._protocols = survey.choose_protocols(ready)
         self._check_in(hold)
         if survey.fewer:

@@ -12,6 +12,7 @@ from brokers.core import clock
 from brokers.messages.errors import MessagesError
 from brokers.messages.reading import queue_lock
 from brokers.messages.reading.consuming.memory_budget import ORDER_SHARE, count_messages_that_fit
+from brokers.messages.reading.protocols.traffic import has_had_amqp10
 from brokers.messages.reading.queues import facts
 from brokers.messages.reading.queues.counts import fetch_live_counts, fetch_queue_counts
 from brokers.messages.reading.queues.descriptions import describe_peek
@@ -104,7 +105,8 @@ def apply_temporary_policy(
     that doesn't need one.
     """
     is_unchecked = plan.guard in {CrashProtection.HEAD_FIRST, CrashProtection.ONE_AT_A_TIME}
-    if hold.interruptions and not hold.holds_messages and is_unchecked and info.facts.may_redirect_dead_letters:
+    needs_safety_queue = is_unchecked and not hold.holds_messages and info.facts.may_redirect_dead_letters
+    if needs_safety_queue and (hold.interruptions or has_had_amqp10(hold.broker, asks_broker=False)):
         # These methods check a message's delivery count, but an unreadable message never arrives.
         hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, info)
     if hold.create_temporary_policy(plan.guard, info):

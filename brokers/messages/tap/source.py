@@ -3,7 +3,7 @@
 import secrets
 
 from brokers.messages.errors import TapError
-from brokers.messages.reading.protocols.traffic import fetch_has_amqp10_sign_ins, get_amqp10_connections
+from brokers.messages.reading.protocols.traffic import fetch_has_amqp10_sign_ins, has_had_amqp10
 from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.tap.firehose import LONGEST_EXCHANGE_NAME, TapTarget
 from brokers.rabbitmq.management.client import Management
@@ -62,7 +62,7 @@ class TapSource:
 
     def fetch_has_had_amqp10(self) -> bool | None:
         """Return whether the broker has had AMQP 1.0 clients in any vhost, or None if that is unknown."""
-        return get_amqp10_connections(self._broker.pk).exists() or fetch_has_amqp10_sign_ins(self._monitoring)
+        return has_had_amqp10(self._broker, asks_broker=False) or fetch_has_amqp10_sign_ins(self._monitoring)
 
     def _fetch_target(self) -> Queue | Exchange:
         fetch = self._api.fetch_queue if self.target.kind == "queue" else self._api.fetch_exchange

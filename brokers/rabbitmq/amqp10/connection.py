@@ -103,9 +103,6 @@ class Amqp10Connection(Transport):
             ErrorKind.REFUSED_REQUEST, f"{self.where} allows too few sessions.", "Raise session_max_per_connection."
         )
 
-    def count_free_channels(self) -> int:
-        return self._channel_max + 1 - len(self.sessions)
-
     def wait_until(self, is_done: Callable[[], object]) -> None:
         """Process events until the broker has replied."""
         end = clock.monotonic() + self.timeout
@@ -118,7 +115,9 @@ class Amqp10Connection(Transport):
     def process_io(self) -> bool:
         """Send and receive pending data, after any renewed OAuth 2 token."""
         client = self._address.endpoint.oauth_client
-        if client and self._token and self.error is None and (token := get_token_cache(client).get()) != self._token:
+        # The request is a message, which an alarm would block.
+        can_renew = self._token and self.error is None and not self.blocked
+        if client and can_renew and (token := get_token_cache(client).get()) != self._token:
             self._token = token
             self.management.request("PUT", "/auth/tokens", token.encode())
         return super().process_io()

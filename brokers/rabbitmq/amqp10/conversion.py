@@ -16,6 +16,8 @@ _INTERNAL_ERROR: Final = 541
 # Described values, decimals, characters and UUIDs.
 _FOREIGN_TYPES: Final = frozenset({0x00, 0x74, 0x84, 0x94, 0x73, codec.UUID_CODE})
 _FLOATS: Final = frozenset({0x72, 0x82})
+# These have such a name if they don't fit in their 0-9-1 property.
+_TOO_LONG: Final = frozenset({b"properties.content-type", b"properties.content-encoding"})
 _ONLY_AMQP10: Final = frozenset(
     b"properties." + name
     for name in (b"to", b"subject", b"absolute-expiry-time", b"group-sequence", b"reply-to-group-id")
@@ -32,7 +34,10 @@ def is_unconvertible(properties: bytes) -> bool:
     try:
         if original := get_original(properties):
             entries = s.list_entries(list(s.iter_sections(original)))
-            return any(_has_foreign_type(entry.value) for entry in entries if entry.section != s.PROPERTIES)
+            return any(
+                entry.name in _TOO_LONG if entry.section == s.PROPERTIES else _has_foreign_type(entry.value)
+                for entry in entries
+            )
         headers = decode_headers(properties) or ()
     except CodecError:
         return True

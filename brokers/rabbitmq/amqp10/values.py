@@ -34,7 +34,8 @@ def to_field(value: bytes, depth: int = 0) -> bytes:
         return fields.encode_value(_convert_scalar(value))
     codec.check_depth(depth)
     if not code:
-        return to_field(codec.split_described(value)[1], depth + 1)
+        descriptor, described = (to_field(part, depth + 1) for part in codec.split_described(value))
+        return encode_sized(b"F", b"\x0adescriptor%b\x05value%b" % (descriptor, described))
     items = codec.list_items(value)
     if code in codec.LISTS:
         return encode_sized(b"A", b"".join([to_field(item, depth + 1) for item in items]))

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import load_content_reader
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_original
@@ -75,3 +76,24 @@ def test_masking_covers_every_section():
     for data in (masked.properties, masked.body, content.body.data):
         assert b"hunter2" not in data
         assert b"4111 1111" not in data
+
+
+SECRET = text("hunter2-secret")
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize(
+    ("path", "payload"),
+    [
+        ("properties.subject", build_message("a", properties=[NULL, NULL, NULL, SECRET])),
+        ("properties.message_id", build_message("a", properties=[text("hunter2" * 50)])),
+        ("headers.x-id", build_message("a", annotations={"x-id": text("b")}, application={"x-id": SECRET})),
+        ("unused", section(0x75, binary('{"password":')) + section(0x75, binary('"hunter2-secret"}'))),
+        ("unused", build_message("a", annotations={"x-note": b"\0" + text("password=hunter2-secret") + NULL})),
+    ],
+    ids=range(5),
+)
+def test_masking_finds_renamed_and_split_values(path, payload):
+    MaskingRule.objects.create(kind="path", pattern=path)
+    content = load_content_reader().read(read_payload(1, payload))
+    assert b"hunter2" not in content.masked_message.properties + content.masked_message.body + content.body.data

@@ -13,7 +13,7 @@ from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.reading.protocols.choice import UnreadableQueueError
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.store.contents import read_content
-from tests.support.messages.amqp10 import NULL, UUID, build_message
+from tests.support.messages.amqp10 import NULL, UUID, build_message, symbol
 from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import replay as run_replay
 from tests.support.messages.scans import read_messages, scan_queue
@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.slow, pytest.mark.amqp10, pytest.mark.timeout(400)]
 BODIES = [b"%d" % number for number in range(10)]
 CASES = {
-    "uuid": ("0-9-1", {3: "uuid", 4: "uuid", 8: "uuid"}),
+    "uuid": ("0-9-1", {3: "uuid", 4: "long", 8: "uuid"}),
     "decimal": ("1.0", {0: "decimal", 6: "null"}),
     "all": ("0-9-1", {2: "uuid", 5: "decimal", 6: "uuid", 9: "null"}),
 }
@@ -33,6 +33,8 @@ def fill(shop, kinds, queue="dead"):
         kind = kinds.get(number)
         if kind == "uuid":
             shop.app.publish([build_message(body, application={"tenant": UUID})], "", queue)
+        elif kind == "long":
+            shop.app.publish([build_message(body, properties=[*[NULL] * 6, symbol("t" * 300)])], "", queue)
         elif kind == "null":
             shop.app.publish([build_message(body, annotations={"x-note": NULL})], "", queue)
         else:
@@ -52,13 +54,20 @@ def peek(shop, queue="dead"):
     return [message.raw.body for message in peek_queue(shop.row, shop.vhost, queue, 100).messages]
 
 
+def require_all(shop, bodies):
+    """Before 4.3, a read holds a quorum queue's first message on another channel, which a failure requeues last."""
+    may_reorder = shop.kind == "quorum" and shop.broker.release < (4, 3)
+    assert (sorted(bodies) if may_reorder else bodies) == BODIES
+
+
 def list_archived_bodies():
     return [read_content(row).body for row in ArchivedMessage.objects.filter(place="here").order_by("pk")]
 
 
 def test_peek_reads_all_messages_in_order(shop, kinds):
-    assert peek(shop) == BODIES
-    assert [message.raw.body for message in read_messages(scan_queue(shop.row, shop.vhost), range(11))] == BODIES
+    bodies = peek(shop)
+    require_all(shop, bodies)
+    assert [message.raw.body for message in read_messages(scan_queue(shop.row, shop.vhost), range(11))] == bodies
     shop.wait("dead", 10)
 
 
@@ -66,12 +75,12 @@ def test_replay_moves_all_messages(shop, kinds):
     shop.channel.queue_declare("parked", durable=True)
     assert shop.run(target=Target("queue", queue="parked")).counts["sent"] == 10
     assert shop.count("dead") == 0
-    assert peek(shop, "parked") == BODIES
+    require_all(shop, peek(shop, "parked"))
 
 
 def test_archive_takes_all_messages_and_then_reads_as_usual(shop, kinds):
     assert len(archive_messages(shop.row, shop.vhost, "dead", 10, "maya").ids) == 10
-    assert list_archived_bodies() == BODIES
+    require_all(shop, list_archived_bodies())
     fill(shop, {})
     assert peek(shop) == BODIES
     assert load_queue_protocol(shop.row.pk, shop.vhost, "dead").failed_over == []
@@ -87,6 +96,9 @@ def test_repeated_peeks_lose_no_message(shop, kinds):
         except PeekRefusedError:
             assert shop.broker.release < (4, 3)
     wait_until(lambda: shop.count("dead") + len(list_archived_bodies()) == 10, 30, "all messages are there")
+    archive_messages(shop.row, shop.vhost, "dead", 10, "maya")
+    assert sorted(list_archived_bodies()) == BODIES
+    assert not ArchivedMessage.objects.filter(place="here", delivery_count__gt=20).exists()
 
 
 @pytest.mark.parametrize("shop", ["classic"], indirect=True)

@@ -16,13 +16,13 @@ from tests.support.waiting import wait_until
 # The class and method IDs of connection.open, which the vhost follows.
 _OPEN = b"\x00\x0a\x00\x28"
 # AMQP 1.0 has the vhost in a string, after the string's length.
-_AMQP10_VHOST = re.compile(b"\xa1(.)vhost:", re.DOTALL)
+_AMQP10_VHOST = re.compile(rb"\xa1(.)vhost:", re.DOTALL)
 # Those of basic.consume and basic.get, or an AMQP 1.0 source that is a queue.
-_READ = re.compile(b"\x00\x3c\x00[\x14\x46]|\x00\x53\x28\xd0.{8}\xa1./queues/", re.DOTALL)
+_READ = re.compile(rb"\x00\x3c\x00[\x14\x46]|\x00\x53\x28\xd0.{8}\xa1./queues/", re.DOTALL)
 # A basic.ack frame from its size on, or the outcome `accepted`.
-_ACK = re.compile(b"\x00\x00\x00\x0d\x00\x3c\x00\x50|\x41\x00\x53\x24\xd0")
+_ACK = re.compile(rb"\x00\x00\x00\x0d\x00\x3c\x00\x50|\x41\x00\x53\x24\xd0")
 # The start of a basic.publish, or the end of an unsettled transfer and the start of its header section.
-_PUBLISH = re.compile(b"\x00\x3c\x00\x28\x00\x00|\x43\x42\x42\x00\x53\x70")
+_PUBLISH = re.compile(rb"\x00\x3c\x00\x28\x00\x00|\x43\x42\x42\x00\x53\x70")
 
 
 @dataclass

@@ -10,6 +10,7 @@ from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.detectors.disappearances.events import Cause, Event, build_finding, merge_events
 from brokers.detection.detectors.disappearances.routine import skip_routine_events
+from brokers.messages.ledger.removals import count_amqp10_removals
 from brokers.messages.reading.delivery_limit.interrupted_reads import count_rescued_messages
 from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
@@ -160,6 +161,7 @@ def _judge_drops(
         since_ms = drop.seen_ms - 3 * margin_ms
         if (
             not messages
+            or count_amqp10_removals(context.broker.pk, queue.vhost, queue.name, since_ms) >= messages
             or get_own_changes(since_ms).has_emptied(queue.vhost, queue.name)
             or (drop.back_ms is not None and _were_rescued(context, queue, messages, since_ms))
         ):

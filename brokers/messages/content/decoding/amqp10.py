@@ -19,6 +19,16 @@ def decode_sections(data: bytes) -> Any:
     return values[0] if len(values) == 1 else values
 
 
+def join_data_sections(data: bytes) -> bytes | None:
+    """Return the one body that several data sections make up, or None if there are other sections."""
+    try:
+        found = list(sections.iter_sections(data))
+    except CodecError:
+        return None
+    is_data = all(one.code == sections.DATA and one.value[0] & ~codec.WIDE == codec.BINARY for one in found)
+    return b"".join([codec.get_bytes(one.value) for one in found]) if is_data else None
+
+
 def _decode(encoded: bytes, budget: DecodeBudget, depth: int) -> Any:
     budget.spend(1, depth)
     code = encoded[0]

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.messages.content.decoding.amqp10 import decode_sections
+from brokers.messages.content.decoding.amqp10 import decode_sections, join_data_sections
 from brokers.messages.content.decoding.compression import decompress_body
 from brokers.messages.content.decoding.framing import strip_framing
 from brokers.messages.content.decoding.selection import BodyHints, Decoder, Decoders, guess_decoders
@@ -105,11 +105,20 @@ def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
 
 def _decode_amqp10_body(body: bytes) -> Body:
     try:
-        value = decode_sections(body)
+        joined = join_data_sections(body) if len(body) <= MAX_BYTES else None
+        value = decode_sections(body) if joined is None else _read_joined_sections(joined)
     except DecodeError as error:
         remark = f"Decoding as AMQP 1.0 failed. {error}"
         return Body(BodyForm.AMQP_1_0, body[:MAX_BYTES], truncated=len(body) > MAX_BYTES, remark=remark)
     return Body(BodyForm.DECODED, encode_json(value), value, "AMQP 1.0")
+
+
+def _read_joined_sections(data: bytes) -> Any:
+    """A field can be split over two sections, so they are masked together."""
+    body = _read_json_or_text(data, "utf-8", declares_json=False)
+    if body.form is BodyForm.BINARY:
+        raise DecodeError("The data sections are neither JSON nor text.")
+    return body.value if body.is_structured else body.data.decode()
 
 
 @lru_cache(maxsize=64)

@@ -29,6 +29,7 @@ from brokers.rabbitmq.amqp import properties as codec
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp10.message import update_original
+from brokers.rabbitmq.amqp10.sections import SECTION_NAMES
 
 _TEXT_PROPERTIES: Final = ("correlation_id", "reply_to", "message_id", "type", "user_id", "app_id", "cluster_id")
 # RabbitMQ's own headers name only queues, exchanges and reasons, apart from the routing keys in x-death.
@@ -82,7 +83,7 @@ def _mask_all_parts(message: RawMessage, body: Body, rules: Rules) -> MaskedMess
         (_get_body_value(body, rules), rules.paths),
         (_decode_text(message.routing_key), ()),
         (named, _get_masking_paths_for_message_part(rules, "properties")),
-        (_amqp_table_to_dicts(headers, _BROKER_HEADERS), _get_masking_paths_for_message_part(rules, "headers")),
+        (_amqp_table_to_dicts(headers, _BROKER_HEADERS), _list_header_paths(rules, properties)),
     )
     masked_body = _build_masked_body(body, value, rules, message.body)
     count = masker.count + unreadable
@@ -121,6 +122,17 @@ def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, 
     left out, because it refers to a body field with that name.
     """
     return tuple(path[1:] for path in rules.paths if path[0] == part and len(path) > 1)
+
+
+def _list_header_paths(rules: Rules, properties: codec.Properties) -> tuple[Path, ...]:
+    """Some fields of an AMQP 1.0 message are headers whose names start with their section's."""
+    paths = _get_masking_paths_for_message_part(rules, "headers")
+    if properties.amqp10 is None:
+        return paths
+    sections = [name.decode() for name in SECTION_NAMES.values()]
+    in_sections = [(f"{section}.{path[0]}", *path[1:]) for section in sections for path in paths]
+    named = _get_masking_paths_for_message_part(rules, "properties")
+    return (*paths, *in_sections, *((f"properties.{path[0]}".replace("_", "-"), *path[1:]) for path in named))
 
 
 def _get_body_value(body: Body, rules: Rules) -> Any:

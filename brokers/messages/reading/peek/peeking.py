@@ -139,7 +139,7 @@ def _peek_locked_queue(
         info, plan = apply_temporary_policy(hold, *decide_from_info(broker, info, allow_policy=allow_policy))
         if plan.method is not PeekMethod.RETURN:
             raise PeekRefusedError(plan, info.facts, queue)
-        survey = QueueSurvey(hold, info, [connection], by_whom, is_canceled)
+        survey = QueueSurvey(hold, info, [connection], by_whom, is_canceled, is_for_peek=True)
         protocols = survey.choose_protocols(plan.messages)
         report = PeekReport(info.facts, plan, archived=survey.archived)
         most = None if each else BYTES_AT_MOST

@@ -8,6 +8,7 @@ from brokers.core import clock
 from brokers.messages.reading.consuming.delivery_buffer import DeliveryBuffer
 from brokers.messages.reading.consuming.memory_budget import MemoryLimit
 from brokers.messages.reading.consuming.read_protocols import ReadProtocols
+from brokers.messages.reading.consuming.requeue_copies import find_lowest_limit
 from brokers.messages.reading.peek.queue_read import PeekRun
 from brokers.messages.reading.peek.report import PeekedMessage, PeekReport
 from brokers.messages.reading.protocols import isolation
@@ -41,7 +42,10 @@ class QueueSurvey:
         connections: Sequence[Connection],
         by_whom: str = "",
         is_canceled: Callable[[], bool] | None = None,
+        *,
+        is_for_peek: bool = False,
     ) -> None:
+        self._is_for_peek = is_for_peek
         self.archived = 0
         self.fewer = ""
         self.memory_limit: MemoryLimit | None = None
@@ -149,6 +153,9 @@ class QueueSurvey:
     def _require_deliveries(self, choice: ProtocolChoice, count: int) -> None:
         """Failed reads may use half of the limit, because Warren can't see what others have used."""
         limit = self._info.facts.delivery_limit
+        if self._is_for_peek and self._info.facts.queue_type == "quorum":
+            # The messages stay, and the policy that lifts their limit may not.
+            limit = find_lowest_limit(self._info, self._info.policies)
         if limit is not None and 2 * (choice.row.lost_deliveries + count) > limit:
             raise UnreadableQueueError(self._queue)
 

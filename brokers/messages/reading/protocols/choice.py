@@ -4,7 +4,6 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import cached_property
 from typing import Final
 
 from django.db.models import Q
@@ -31,6 +30,7 @@ from brokers.registry.models import Broker
 _MQTT_QUEUE: Final = "mqtt-subscription-"
 _HAS_MQTT_5: Final = (3, 13)
 _REQUEUED_WITHIN_S: Final = 0.5
+_BLOCKED: Final = "RabbitMQ is blocking publishers, so Warren can’t compare this message’s two forms. Try again later."
 
 
 class ConversionError(ClosedError):
@@ -56,7 +56,7 @@ class UnreadableQueueError(ResponseError):
             ErrorKind.REFUSED_REQUEST,
             f"RabbitMQ closes the connection when it delivers some messages of {queue}, and trying again could take "
             "messages over their delivery limit.",
-            "Remove the queue’s delivery limit, and try again.",
+            "Archive or replay the messages. If that is refused too, remove the queue’s delivery limit.",
         )
 
 
@@ -96,7 +96,8 @@ class ProtocolChoice:
         self._unfinished_job = ""
         self._question = ""
         self._read_count = 0
-        self._unconvertible: set[Protocol] = set()
+        # The protocols that may fail for one of the messages that were read.
+        self._unproven: set[Protocol] = set()
         self._connection: Connection | None = None
 
     def choose(self, connection: Connection, survey: Survey | None) -> ReadProtocols:
@@ -128,13 +129,13 @@ class ProtocolChoice:
         self._read_count += 1
         if self._is_per_message:
             message = self._find_exact_form(message)
-        if self._checks_mqtt and (_MQTT_QUEUE.encode() in message.properties or self._is_mqtt_queue):
+        if self._checks_mqtt and self._is_for_mqtt(message):
             return self._hold(message, ProtocolQuestion.MQTT)
         return replace(message, obstacle=self._unfinished_job) if self._unfinished_job else message
 
     def record_failure(self, error: BrokerError, protocol: Protocol | None = None) -> bool:
         """Return whether RabbitMQ has failed to convert a message, and another read can avoid that."""
-        if not self._has_amqp10 or not is_conversion_error(error) or not has_had_amqp10(self._broker, asks_broker=True):
+        if not self._has_amqp10 or not is_conversion_error(error):
             return False
         row = self.row
         if protocol is None:
@@ -162,11 +163,12 @@ class ProtocolChoice:
         if self._question or is_whole:
             self.row.save_changes(question=self._question)
         if is_whole and self._is_per_message:
-            failed_over = [one for one in self.row.failed_over if one in self._unconvertible]
+            failed_over = [one for one in self.row.failed_over if one in self._unproven]
             self.row.save_changes(failed_over=failed_over, lost_deliveries=self.row.lost_deliveries * bool(failed_over))
 
-    @cached_property
-    def _is_mqtt_queue(self) -> bool:
+    def _is_for_mqtt(self, message: Delivery) -> bool:
+        if _MQTT_QUEUE.encode() in message.properties:
+            return self._handlers.find_source(message).startswith(_MQTT_QUEUE)
         return self.row.queue.startswith(_MQTT_QUEUE)
 
     def _find_common_protocol(self) -> Protocol | None:
@@ -228,6 +230,9 @@ class ProtocolChoice:
     def _plan_batch(self, connection: Connection, messages: list[Delivery]) -> list[Protocol]:
         """Return the protocol over which to read each of these messages again. Raises BrokerError."""
         self._comparison = self._comparison or Comparison(connection)
+        if self.row.lost_deliveries and self.row.failed_over == [Protocol.AMQP091]:
+            # A planned read has failed too, so Warren doesn't know what RabbitMQ can't convert.
+            return [Protocol.AMQP10] * len(messages)
         planned = []
         undecided = []
         for message in messages:
@@ -246,8 +251,10 @@ class ProtocolChoice:
 
     def _find_exact_form(self, message: Delivery) -> Delivery:
         protocol = Protocol.AMQP10 if get_original(message.properties) else Protocol.AMQP091
-        if is_unconvertible(message.properties):
-            self._unconvertible.add(protocol.other)
+        has_no_other_form = is_unconvertible(message.properties)
+        if has_no_other_form or protocol is Protocol.AMQP10:
+            self._unproven.add(protocol.other)
+        if has_no_other_form:
             return message
         handler = self._find_handler(message)
         if handler is protocol or (protocol is Protocol.AMQP10 and was_published_over_amqp10(message.properties)):
@@ -255,6 +262,8 @@ class ProtocolChoice:
         can_compare = handler is None and protocol is Protocol.AMQP091
         if can_compare and self._comparison and (form := self._comparison.choose_form(message)):
             return form
+        if can_compare and self._comparison and self._comparison.is_blocked:
+            return replace(message, obstacle=_BLOCKED)
         self.has_missed_messages |= self._comparison is not None and handler is not None
         return self._hold(message, ProtocolQuestion.OTHER_PROTOCOL if handler else ProtocolQuestion.PROTOCOL)
 

@@ -18,7 +18,7 @@ from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property,
 from brokers.rabbitmq.amqp10.message import move_transient_headers
 from brokers.rabbitmq.amqp10.publishing import Publisher
 from brokers.rabbitmq.amqp10.sections import is_transient
-from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.errors import BrokerError, UnreachableError
 
 logger = logging.getLogger(__name__)
 
@@ -38,6 +38,8 @@ class Comparison:
         self._queue = f"warren.safety.compare.{secrets.token_hex(8)}".encode()
         self._channels: tuple[Publisher, Channel] | None = None
         self._is_refused = False
+        # Whether the refusal will pass by itself.
+        self.is_blocked = False
         # The 1.0 properties by the key of the 0-9-1 form. None if different messages have that form.
         self._forms: dict[bytes, bytes | None] = {}
         self._bodies: set[bytes] = set()
@@ -74,6 +76,7 @@ class Comparison:
                 raise
             logger.info("Could not compare the two forms of messages: %s", error.detail)
             self._is_refused = True
+            self.is_blocked = isinstance(error, UnreachableError)
             return {}
 
     def _publish_and_read(self, trials: list[bytes]) -> list[bytes]:
@@ -86,7 +89,7 @@ class Comparison:
             publisher.process()
             if error := publisher.error or channel.error:
                 raise error
-            if clock.monotonic() > end:
+            if clock.monotonic() > end or connection.blocked:
                 raise build_reply_timeout_error(connection.where, connection.timeout)
             connection.process_events(0.02)
         publisher.confirms.clear()

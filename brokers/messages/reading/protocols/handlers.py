@@ -35,7 +35,10 @@ class Handlers:
         return protocols.pop() if len(protocols) == 1 else None
 
     def find_protocol(self, message: Delivery) -> Protocol | None:
-        return self._get_protocol(self._reader.read(message).unmasked_source_queue)
+        return self._get_protocol(self.find_source(message))
+
+    def find_source(self, message: Delivery) -> str:
+        return self._reader.read(message).unmasked_source_queue
 
     @cached_property
     def _reader(self) -> ContentReader:

@@ -25,7 +25,8 @@ def has_had_amqp10(broker: Broker, *, asks_broker: bool) -> bool:
 
 def get_amqp10_connections(broker_id: int) -> QuerySet[Observation]:
     """Return what Warren has recorded. Polls miss short connections."""
-    return Observation.objects.filter(broker=broker_id, operation=UsageOperation.CONNECT, name="AMQP 1.0")
+    seen = Observation.objects.filter(broker=broker_id, operation=UsageOperation.CONNECT, name="AMQP 1.0")
+    return seen.exclude(client__startswith="Warren: ")
 
 
 def fetch_has_amqp10_sign_ins(api: Management) -> bool | None:
