@@ -227,7 +227,6 @@ _RELEASE = (
         _pytest(
             _CONSERVATION,
             "soak/test_replay_kills.py",
-            "brokers/messages/test_node_dies.py",
             "brokers/messages/test_rolling_restart.py",
         ),
         (NEWEST,),

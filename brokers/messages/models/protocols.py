@@ -10,27 +10,30 @@ class ProtocolQuestion(models.TextChoices):
 
     PROTOCOL = (
         "protocol",
-        "Warren can’t tell whether this message’s consumer uses AMQP 0-9-1 or 1.0. Choose the queue’s protocol.",
+        (
+            "Warren can’t tell whether the consumer uses AMQP 0-9-1 or 1.0, and can’t safely compare both forms or "
+            "isn’t permitted to. Choose the queue’s protocol under Message protocol."
+        ),
     )
     OTHER_PROTOCOL = (
         "other_protocol",
         (
-            "This message’s consumer uses the other AMQP version, and reading this queue twice isn’t safe. "
-            "Choose the other protocol for the queue."
+            "The consumer uses the other AMQP version, and reading this queue twice isn’t safe. "
+            "Choose that version under Message protocol."
         ),
     )
     MQTT = (
         "mqtt",
         (
             "An MQTT 5 message would lose its payload format indicator, the order of its user properties, and all but "
-            "the first value of a repeated one. Accept these differences for the queue."
+            "the first value of a repeated one. Accept that under Message protocol."
         ),
     )
     OLD_TARGET = (
         "old_target",
         (
             "The target runs RabbitMQ 3, where this AMQP 1.0 message would lose its types, and fields such as subject "
-            "would become headers. Accept these differences for the queue."
+            "would become headers. Accept that under Message protocol."
         ),
     )
 

@@ -135,6 +135,11 @@ class QueueLock:
         """The number of messages at the head of a quorum queue that earlier peeks have requeued."""
         return self._row.returned
 
+    @property
+    def head_count(self) -> int | None:
+        """The first message's delivery count after the last read, if known."""
+        return self._row.head_count
+
     def record_requeued_messages(self, count: int, head_count: int | None = None, ready: int | None = None) -> None:
         """Record that peeks have requeued the first `count` messages of the queue.
 

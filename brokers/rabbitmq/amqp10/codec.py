@@ -21,7 +21,7 @@ _SIZES: Final = tuple(
 )
 _CONSTANTS: Final = {0x40: None, 0x41: True, 0x42: False, 0x43: 0, 0x44: 0}
 _UNSIGNED: Final = frozenset({0x50, 0x52, 0x53, 0x60, 0x70, 0x80})
-_SIGNED: Final = frozenset({0x51, 0x54, 0x55, 0x61, 0x71, 0x81})
+_SIGNED: Final = frozenset({0x51, 0x54, 0x55, 0x61, 0x71, 0x81, TIMESTAMP})
 _FLOATS: Final = {0x72: struct.Struct(">xf"), 0x82: struct.Struct(">xd")}
 TEXTS: Final = frozenset({STRING, SYMBOL, STRING + WIDE, SYMBOL + WIDE})
 MAPS: Final = frozenset({0xC1, 0xD1})
@@ -33,10 +33,6 @@ class Symbol(str):
     """A string that is encoded as a symbol."""
 
     __slots__ = ()
-
-
-class Timestamp(int):
-    """Unix milliseconds."""
 
 
 class Encoded(bytes):
@@ -201,8 +197,6 @@ def _decode_fixed_width(encoded: bytes) -> object:
     data = encoded[1:]
     if code in _FLOATS:
         return _FLOATS[code].unpack(encoded)[0]
-    if code == TIMESTAMP:
-        return Timestamp(int.from_bytes(data, signed=True))
     if code == UUID_CODE:
         return UUID(bytes=data)
     if code == 0x73:

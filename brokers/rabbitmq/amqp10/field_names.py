@@ -1,5 +1,6 @@
 """Lists the fields of a message that was read over AMQP 1.0, with that protocol's names and types."""
 
+import datetime as dt
 from typing import Final, NamedTuple
 
 from brokers.rabbitmq.amqp import fields
@@ -38,7 +39,7 @@ _TYPE_NAMES: Final = {code: name for name, codes in _TYPES.items() for code in c
 
 
 class NamedField(NamedTuple):
-    """`section` is `header`, or one of `SECTION_NAMES`. A timestamp is in milliseconds."""
+    """`section` is `header`, or one of `SECTION_NAMES`."""
 
     section: str
     name: str
@@ -56,7 +57,15 @@ def list_named_fields(properties: bytes) -> list[NamedField]:
         found.append(NamedField("header", "ttl", "uint", Field("S", decoded.expiration)))
     for code, key, value, _, field in s.list_entries(list(s.iter_sections(decoded.amqp10 or b""))):
         name = s.PROPERTY_LIST[key[0]].name if code == s.PROPERTIES else to_text(key)
-        shown = Field("l", codec.decode(value)) if value[0] == codec.TIMESTAMP else fields.decode_value(field)
+        shown = _format_timestamp(codec.decode(value)) if value[0] == codec.TIMESTAMP else fields.decode_value(field)
         kind = _TYPE_NAMES.get(value[0], "unknown")
         found.append(NamedField(s.SECTION_NAMES[code].decode(), name.decode(errors="replace"), kind, shown))
     return found
+
+
+def _format_timestamp(time_ms: int) -> Field:
+    try:
+        time = dt.datetime.fromtimestamp(0, dt.UTC) + dt.timedelta(milliseconds=time_ms)
+    except OverflowError:
+        return Field("l", int(time_ms))
+    return Field("S", time.isoformat(timespec="milliseconds").encode())

@@ -53,7 +53,7 @@ def _convert_scalar(value: bytes) -> Field:
     decoded = codec.decode(value)
     if value[0] in _SHORT_FORMS:
         return Field(_SHORT_FORMS[value[0]], decoded)
-    if isinstance(decoded, codec.Timestamp) and decoded >= 0:
+    if value[0] == codec.TIMESTAMP and decoded >= 0:
         return Field("T", decoded // 1000)
     if isinstance(decoded, int) and decoded <= _LARGEST:
         return Field("l", decoded)

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.errors import ArchiveFullError
+from brokers.messages.errors import ArchiveFullError, InexactExportError
 from brokers.messages.files.export import ExportReport
 from brokers.messages.files.export import export_messages as exporting
 from brokers.messages.files.spool import Spool
@@ -233,7 +233,7 @@ def _audit_message_action(
     ):
         try:
             yield done
-        except (ArchiveFullError, PeekRefusedError, QueueBusyError) as error:
+        except (ArchiveFullError, InexactExportError, PeekRefusedError, QueueBusyError) as error:
             raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
 
 

@@ -5,8 +5,8 @@ import random
 from brokers.messages.content.reading import ContentReader
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from brokers.rabbitmq.amqp10.conversion import was_published_over_amqp10
-from brokers.rabbitmq.amqp10.field_names import list_named_fields
 from brokers.rabbitmq.amqp10.message import build_payload, read_payload
+from dashboard.messages.queries.message_view import MessageEvent, build_message_view
 
 _CODES = bytes.fromhex("00 40 45 53 70 72 73 74 75 77 83 98 a0 a1 b0 c0 c1 d0 d1 e0 f0 ff")
 
@@ -24,7 +24,7 @@ def read_completely(payload: bytes) -> bytes:
     """Return what a replay would publish."""
     message = read_payload(1, payload)
     was_published_over_amqp10(message.properties)
-    list_named_fields(message.properties)
     message_to_json(RawMessage(b"", b"", message.properties, message.body))
-    assert ContentReader().read(message).failure_group
+    view = build_message_view(1, ContentReader().read(message), "", MessageEvent(None, "", "", "", "", ""))
+    assert not view.note
     return build_payload(message.properties, message.body)

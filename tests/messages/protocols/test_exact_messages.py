@@ -10,6 +10,7 @@ from brokers.messages.files.export import export_messages
 from brokers.messages.files.read import read_message_file
 from brokers.messages.files.spool import Spool
 from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, MessageSelection, PutBackSpec, Target
+from brokers.messages.models import load_queue_protocol
 from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.sending.publishing.publisher import publish_messages
 from brokers.rabbitmq.amqp.raw_message import message_to_json
@@ -114,3 +115,13 @@ def test_shared_dead_letter_queue_serves_each_source_in_its_protocol(shop):
         shop.wait("dead", 60 * (turn + 1))
     shop.run()
     assert {queue: shop.receive(handler, queue, 90) for queue, handler in handlers.items()} == first
+
+
+@pytest.mark.parametrize("shop", ["quorum"], indirect=True)
+def test_comparing_leaves_a_replay_the_last_deliveries(shop):
+    shop.dead_letter([b"a", b"b"])
+    poll_now(shop.row.pk)
+    for _ in range(10):
+        assert len(peek_queue(shop.row, shop.vhost, "dead", 10).messages) == 2
+    load_queue_protocol(shop.row.pk, shop.vhost, "dead").save_changes(chosen="0-9-1")
+    assert shop.run(target=WORK).counts["sent"] == 2

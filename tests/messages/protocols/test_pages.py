@@ -2,13 +2,16 @@
 
 import pytest
 
+from brokers.messages.files.spool import Spool
 from brokers.messages.jobs.archive.archiving import archive_messages
 from brokers.messages.ledger.spec import Target
 from brokers.messages.reading.peek.peeking import peek_queue
+from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.messages.actions.messages import export_queue_messages
 from tests.messages.auto_scans.site import poll_now
 from tests.support.builders import make_user
-from tests.support.messages.amqp10 import NULL, UUID, build_message, symbol, text
+from tests.support.messages.amqp10 import NULL, UUID, build_message, symbol, text, timestamp
 from tests.support.messages.dead_letters import replay
 from tests.support.warren.pages import read_html, signed_in
 
@@ -17,7 +20,7 @@ pytestmark = [pytest.mark.gate, pytest.mark.amqp10]
 
 @pytest.mark.parametrize("shop", ["classic"], indirect=True)
 def test_peek_shows_the_fields_and_a_replay_keeps_them(shop):
-    fields = {"tenant": UUID, "password": text("hunter2-secret")}
+    fields = {"tenant": UUID, "password": text("hunter2-secret"), "due": timestamp(1_700_000_000_123)}
     shop.app.publish([build_message("a", properties=[NULL, NULL, NULL, text("ParcelLost")], application=fields)])
     first = shop.receive("1.0", "work", 1, reject=True)
     shop.wait("dead", 1)
@@ -25,7 +28,7 @@ def test_peek_shows_the_fields_and_a_replay_keeps_them(shop):
     client = signed_in(make_user("maya", Role.ADMINISTRATOR))
     url = f"/brokers/{shop.row.pk}/queue/messages?vhost={shop.vhost}&name=dead"
     page = read_html(client.post(url, {"do": "look", "count": "10"}))
-    for shown in ("<code>subject</code>", "ParcelLost", "uuid in application-properties"):
+    for shown in ("<code>subject</code>", "ParcelLost", "uuid in application-properties", "22:13:20.123"):
         assert shown in page
     assert "hunter2" not in page
     shop.run()
@@ -44,6 +47,9 @@ def test_messages_stay_until_the_protocol_is_chosen_if_comparing_is_refused(shop
     assert (job.counts["sent"], job.counts["held"]) == (0, 1)
     archived = archive_messages(shop.row, shop.vhost, "dead", 10, "maya")
     assert (archived.ids, "Choose the queue’s protocol" in archived.fewer) == ([], True)
+
+    with Spool() as spool, pytest.raises(ActionRefusedError, match="Message protocol"):
+        export_queue_messages(get_command_line_actor(), shop.row, shop.vhost, "dead", 10, spool)
 
     poll_now(shop.row.pk)
     client = signed_in(make_user("maya", Role.ADMINISTRATOR))

@@ -10,7 +10,9 @@ from tests.messages.auto_scans.site import poll_now
 from tests.messages.protocols.conftest import MixedShop
 from tests.support.messages.amqp10 import NULL, build_message, text
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
+from tests.support.rabbitmq.versions import VERSIONS
 from tests.support.waiting import wait_until
 from tests.support.warren.detectors import run_detector
 
@@ -39,17 +41,17 @@ def test_replay_is_not_reported_as_a_purge(tmp_path):
         assert list_purged_queues() == ["other"]
 
 
-def test_alarm_during_a_comparison_asks_no_question(local_cluster):
-    server = local_cluster.start(1)
-    if server.release < (4,):
-        pytest.skip("AMQP 1.0 is built in from RabbitMQ 4.0 on.")
+def test_alarm_during_a_comparison_asks_no_question(tmp_path, request):
+    cluster = LocalCluster(tmp_path / "cluster", VERSIONS[-1])
+    request.addfinalizer(cluster.stop)
+    server = cluster.start(1)
     shop = MixedShop(server, server.make_vhost(), "classic")
     shop.dead_letter([b"a", b"b"])
-    local_cluster.ctl("set_vm_memory_high_watermark", "0")
+    cluster.ctl("set_vm_memory_high_watermark", "0")
     report = peek_queue(shop.row, shop.vhost, "dead", 10)
     assert (report.count, "blocking publishers" in report.obstacle) == (2, True)
     assert load_queue_protocol(shop.row.pk, shop.vhost, "dead").question == ""
-    local_cluster.ctl("set_vm_memory_high_watermark", "0.6")
+    cluster.ctl("set_vm_memory_high_watermark", "0.6")
     assert shop.run().counts["sent"] == 2
 
 

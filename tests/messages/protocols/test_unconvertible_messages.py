@@ -11,8 +11,9 @@ from brokers.messages.models import ArchivedMessage, load_queue_protocol
 from brokers.messages.reading import lock_cleanup
 from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.reading.protocols.choice import UnreadableQueueError
-from brokers.messages.reading.read_decision import PeekRefusedError
+from brokers.messages.reading.read_decision import PeekRefusedError, plan_peek
 from brokers.messages.store.contents import read_content
+from brokers.rabbitmq.policies.derived import RAISED_LIMIT
 from tests.support.messages.amqp10 import NULL, UUID, build_message, symbol
 from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import replay as run_replay
@@ -96,9 +97,14 @@ def test_repeated_peeks_lose_no_message(shop, kinds):
         except PeekRefusedError:
             assert shop.broker.release < (4, 3)
     wait_until(lambda: shop.count("dead") + len(list_archived_bodies()) == 10, 30, "all messages are there")
+    # Before 4.3, the peeks have used up the deliveries that isolating needs.
+    unlimited = {"pattern": "^dead$", "apply-to": "quorum_queues", "definition": {"delivery-limit": RAISED_LIMIT}}
+    shop.broker.api("PUT", f"policies/{shop.vhost}/unlimited", unlimited)
+    wait_until(lambda: plan_peek(shop.row, shop.vhost, "dead", 1)[0].delivery_limit is None, 30, "the limit is gone")
     archive_messages(shop.row, shop.vhost, "dead", 10, "maya")
     assert sorted(list_archived_bodies()) == BODIES
-    assert not ArchivedMessage.objects.filter(place="here", delivery_count__gt=20).exists()
+    # The archiving's own reads cost up to four.
+    assert not ArchivedMessage.objects.filter(place="here", delivery_count__gt=20 + 4).exists()
 
 
 @pytest.mark.parametrize("shop", ["classic"], indirect=True)

@@ -22,7 +22,7 @@ from brokers.messages.content.masking.coverage import (
     replace_readable_texts,
 )
 from brokers.messages.content.masking.pairs import SplitObject
-from brokers.messages.content.masking.rules import MASK, Path, Rules
+from brokers.messages.content.masking.rules import MASK, Path, Rules, normalize_field_name
 from brokers.messages.content.masking.text import TooComplexError
 from brokers.messages.content.masking.values import ValueMasker, has_sensitive_text
 from brokers.rabbitmq.amqp import properties as codec
@@ -129,10 +129,9 @@ def _list_header_paths(rules: Rules, properties: codec.Properties) -> tuple[Path
     paths = _get_masking_paths_for_message_part(rules, "headers")
     if properties.amqp10 is None:
         return paths
-    sections = [name.decode() for name in SECTION_NAMES.values()]
-    in_sections = [(f"{section}.{path[0]}", *path[1:]) for section in sections for path in paths]
-    named = _get_masking_paths_for_message_part(rules, "properties")
-    return (*paths, *in_sections, *((f"properties.{path[0]}".replace("_", "-"), *path[1:]) for path in named))
+    sections = [normalize_field_name(name.decode()) for name in SECTION_NAMES.values()]
+    in_sections = [(section, *path) for section in sections for path in paths]
+    return (*paths, *in_sections, *(path for path in rules.paths if path[0] == "properties" and len(path) > 1))
 
 
 def _get_body_value(body: Body, rules: Rules) -> Any:

@@ -81,7 +81,9 @@ class QueueSurvey:
         limit = get_effective_value(DELIVERY_LIMIT, record.declared_arguments, record.effective_policy or {}, "quorum")
         # Before RabbitMQ 4.3, such a queue moves a released message to its tail.
         moves_to_tail = plan.give_back is RequeueMethod.CLOSE and is_delivery_limit_disabled(limit)
-        has_deliveries = plan.returns_left is None or plan.returns_left >= _MAX_READS
+        # Until a read has seen the first message, the plan assumes that it has all its deliveries.
+        used = 0 if plan.returns_known else self._hold.head_count or 0
+        has_deliveries = plan.returns_left is None or plan.returns_left - used >= _MAX_READS
         is_protected = plan.guard is not CrashProtection.ONE_AT_A_TIME and not plan.may_archive_all
         return (
             plan.method is PeekMethod.RETURN

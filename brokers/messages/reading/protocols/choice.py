@@ -164,7 +164,13 @@ class ProtocolChoice:
             self.row.save_changes(question=self._question)
         if is_whole and self._is_per_message:
             failed_over = [one for one in self.row.failed_over if one in self._unproven]
-            self.row.save_changes(failed_over=failed_over, lost_deliveries=self.row.lost_deliveries * bool(failed_over))
+            if failed_over != self.row.failed_over:
+                self.row.save_changes(failed_over=failed_over, lost_deliveries=0)
+
+    @property
+    def _has_unknown_failure(self) -> bool:
+        """Whether a planned read has failed too, so that Warren doesn't know what AMQP 0-9-1 can't carry."""
+        return self.row.lost_deliveries > 0 and self.row.failed_over == [Protocol.AMQP091]
 
     def _is_for_mqtt(self, message: Delivery) -> bool:
         if _MQTT_QUEUE.encode() in message.properties:
@@ -230,8 +236,7 @@ class ProtocolChoice:
     def _plan_batch(self, connection: Connection, messages: list[Delivery]) -> list[Protocol]:
         """Return the protocol over which to read each of these messages again. Raises BrokerError."""
         self._comparison = self._comparison or Comparison(connection)
-        if self.row.lost_deliveries and self.row.failed_over == [Protocol.AMQP091]:
-            # A planned read has failed too, so Warren doesn't know what RabbitMQ can't convert.
+        if self._has_unknown_failure:
             return [Protocol.AMQP10] * len(messages)
         planned = []
         undecided = []
@@ -251,13 +256,14 @@ class ProtocolChoice:
 
     def _find_exact_form(self, message: Delivery) -> Delivery:
         protocol = Protocol.AMQP10 if get_original(message.properties) else Protocol.AMQP091
-        has_no_other_form = is_unconvertible(message.properties)
-        if has_no_other_form or protocol is Protocol.AMQP10:
+        is_native = protocol is Protocol.AMQP10 and was_published_over_amqp10(message.properties)
+        if is_native or is_unconvertible(message.properties):
             self._unproven.add(protocol.other)
-        if has_no_other_form:
             return message
+        if self._has_unknown_failure:
+            self._unproven.add(Protocol.AMQP091)
         handler = self._find_handler(message)
-        if handler is protocol or (protocol is Protocol.AMQP10 and was_published_over_amqp10(message.properties)):
+        if handler is protocol:
             return message
         can_compare = handler is None and protocol is Protocol.AMQP091
         if can_compare and self._comparison and (form := self._comparison.choose_form(message)):
