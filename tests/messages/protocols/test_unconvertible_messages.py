@@ -13,7 +13,7 @@ from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.reading.protocols.choice import UnreadableQueueError
 from brokers.messages.reading.read_decision import PeekRefusedError, plan_peek
 from brokers.messages.store.contents import read_content
-from brokers.rabbitmq.policies.derived import RAISED_LIMIT
+from brokers.rabbitmq.policies.derived import UNREACHABLE_LIMIT
 from tests.support.messages.amqp10 import NULL, UUID, build_message, symbol
 from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import replay as run_replay
@@ -98,7 +98,7 @@ def test_repeated_peeks_lose_no_message(shop, kinds):
             assert shop.broker.release < (4, 3)
     wait_until(lambda: shop.count("dead") + len(list_archived_bodies()) == 10, 30, "all messages are there")
     # Before 4.3, the peeks have used up the deliveries that isolating needs.
-    unlimited = {"pattern": "^dead$", "apply-to": "quorum_queues", "definition": {"delivery-limit": RAISED_LIMIT}}
+    unlimited = {"pattern": "^dead$", "apply-to": "quorum_queues", "definition": {"delivery-limit": UNREACHABLE_LIMIT}}
     shop.broker.api("PUT", f"policies/{shop.vhost}/unlimited", unlimited)
     wait_until(lambda: plan_peek(shop.row, shop.vhost, "dead", 1)[0].delivery_limit is None, 30, "the limit is gone")
     archive_messages(shop.row, shop.vhost, "dead", 10, "maya")
