@@ -21,7 +21,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp10.switching import Protocol
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT
 from brokers.rabbitmq.policies.policy import get_effective_value
 
 # Two surveys and the read itself.
@@ -79,8 +79,8 @@ class QueueSurvey:
         plan = self._plan
         record = self._info.record
         limit = get_effective_value(DELIVERY_LIMIT, record.declared_arguments, record.effective_policy or {}, "quorum")
-        # Before RabbitMQ 4.3, such a queue moves a released message to its tail.
-        moves_to_tail = plan.give_back is RequeueMethod.CLOSE and is_delivery_limit_disabled(limit)
+        # Before RabbitMQ 4.3, a negative limit moves a released message to its tail.
+        moves_to_tail = plan.give_back is RequeueMethod.CLOSE and isinstance(limit, int) and limit < 0
         # Until a read has seen the first message, the plan assumes that it has all its deliveries.
         used = 0 if plan.returns_known else self._hold.head_count or 0
         has_deliveries = plan.returns_left is None or plan.returns_left - used >= _MAX_READS
