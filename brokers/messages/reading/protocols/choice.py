@@ -257,18 +257,20 @@ class ProtocolChoice:
     def _find_exact_form(self, message: Delivery) -> Delivery:
         protocol = Protocol.AMQP10 if get_original(message.properties) else Protocol.AMQP091
         is_native = protocol is Protocol.AMQP10 and was_published_over_amqp10(message.properties)
-        if is_native or is_unconvertible(message.properties):
+        is_only_form = is_native or is_unconvertible(message.properties)
+        if is_only_form:
             self._unproven.add(protocol.other)
-            return message
         if self._has_unknown_failure:
             self._unproven.add(Protocol.AMQP091)
+        # This comes first, because a null application property `x-…` looks like a null annotation over 0-9-1.
+        if protocol is Protocol.AMQP091 and self._comparison and (form := self._comparison.choose_form(message)):
+            return form
+        if is_only_form:
+            return message
         handler = self._find_handler(message)
         if handler is protocol:
             return message
-        can_compare = handler is None and protocol is Protocol.AMQP091
-        if can_compare and self._comparison and (form := self._comparison.choose_form(message)):
-            return form
-        if can_compare and self._comparison and self._comparison.is_blocked:
+        if handler is None and self._comparison and self._comparison.is_blocked:
             return replace(message, obstacle=_BLOCKED)
         self.has_missed_messages |= self._comparison is not None and handler is not None
         return self._hold(message, ProtocolQuestion.OTHER_PROTOCOL if handler else ProtocolQuestion.PROTOCOL)
