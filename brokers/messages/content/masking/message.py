@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from brokers.core.text.field_names import normalize_field_name
 from brokers.messages.content.decoding.body import Body, BodyForm
 from brokers.messages.content.decoding.compression import decompress
 from brokers.messages.content.decoding.values import (
@@ -22,7 +23,7 @@ from brokers.messages.content.masking.coverage import (
     replace_readable_texts,
 )
 from brokers.messages.content.masking.pairs import SplitObject
-from brokers.messages.content.masking.rules import MASK, Path, Rules, normalize_field_name
+from brokers.messages.content.masking.rules import MASK, Path, Rules
 from brokers.messages.content.masking.text import TooComplexError
 from brokers.messages.content.masking.values import ValueMasker, has_sensitive_text
 from brokers.rabbitmq.amqp import properties as codec
