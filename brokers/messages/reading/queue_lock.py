@@ -93,6 +93,10 @@ class QueueLock:
     def interruptions(self) -> int:
         return self._row.interruptions
 
+    @property
+    def has_safety_queue(self) -> bool:
+        return bool(self._row.safety_queue)
+
     @contextmanager
     def begin_read(self, info: QueueInfo) -> Iterator[None]:
         """Subscribe in this block. Unless RabbitMQ refuses, the read counts as interrupted until `end_read`.

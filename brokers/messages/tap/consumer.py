@@ -13,6 +13,8 @@ from brokers.messages.tap.firehose import TRACE_EXCHANGE, FirehoseFilter
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp10.receiver import Receiver
+from brokers.rabbitmq.amqp10.switching import Protocol, open_channel
 from brokers.rabbitmq.own_queues import TAP_CONSUMER_TAG
 
 MAX_RATE: Final = 15_000
@@ -32,7 +34,9 @@ _TAG: Final = TAP_CONSUMER_TAG.encode()
 class TapConsumer:
     """Use from one thread. Without `firehose`, `name` is a stream. All methods raise BrokerError."""
 
-    def __init__(self, connection: Connection, name: str, buffer: TapBuffer, firehose: FirehoseFilter | None) -> None:
+    def __init__(
+        self, connection: Connection, protocol: Protocol, name: str, buffer: TapBuffer, firehose: FirehoseFilter | None
+    ) -> None:
         self._connection = connection
         self._name = name.encode()
         self._buffer = buffer
@@ -49,7 +53,7 @@ class TapConsumer:
         self._counted_at = clock.monotonic()
         if firehose:
             connection.declare_exclusive_queue(name, queue.build_queue_arguments(name))
-        self._channel = connection.channel()
+        self._channel = open_channel(connection, protocol)
         self._channel.on_delivery = self._handle_delivery
         self._subscribe()
 
@@ -58,7 +62,7 @@ class TapConsumer:
         if self._unacked_tag and self._channel.error is None:
             self._channel.ack(self._unacked_tag, multiple=True)
             self._unacked_tag = 0
-            self._connection.flush()
+            self._channel.connection.flush()
 
     def check(self) -> None:
         """Raise TapError if the consumer has ended, or the traffic is too heavy."""
@@ -96,7 +100,10 @@ class TapConsumer:
     def _subscribe(self) -> None:
         offset = () if self._firehose else ((b"x-stream-offset", Field("S", b"next")),)
         self._channel.set_prefetch(self._prefetch)
-        self._channel.consume(self._name, offset, auto_ack=not self._prefetch, tag=_TAG)
+        if isinstance(self._channel, Receiver):
+            self._channel.consume(self._name, offset, tag=_TAG)
+        else:
+            self._channel.consume(self._name, offset, auto_ack=not self._prefetch, tag=_TAG)
 
     def _handle_delivery(self, delivery: Delivery) -> None:
         self._recent_count += 1
@@ -122,7 +129,10 @@ class TapConsumer:
 
     def _check_stream_lag(self) -> None:
         """AMQP reports no lag. A reader is behind if each round trip keeps filling its prefetch window."""
-        self._channel.set_prefetch(self._prefetch)
+        if isinstance(self._channel, Receiver):
+            self._channel.wait_for_deliveries()
+        else:
+            self._channel.set_prefetch(self._prefetch)
         self._full_windows = self._full_windows + 1 if self._recent_count >= self._prefetch / 2 else 0
         if self._full_windows > _MAX_FULL_WINDOWS:
             raise TapError(_TOO_FAST)

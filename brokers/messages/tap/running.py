@@ -50,7 +50,8 @@ class Tap:
         if self._errors and kind is None:
             if self.firehose and self.has_started and isinstance(self._errors[0], UnreachableError):
                 self.source.check_exchange_names()
-            raise self._errors[0]
+            with self.source.protocol_choice.watch():
+                raise self._errors[0]
 
     def _start_thread(self, work: Callable[[], None]) -> threading.Thread:
         thread = threading.Thread(target=self._run_and_stop, args=[work], name="tap", daemon=True)
@@ -67,7 +68,7 @@ class Tap:
     def _consume(self) -> None:
         name = self.source.tap_name if self.firehose else self.source.target.name
         with closing(connect(self._address, TAP_CONNECTION_NAME, heartbeat_s=_HEARTBEAT_S)) as connection:
-            consumer = TapConsumer(connection, name, self._buffer, self.firehose)
+            consumer = TapConsumer(connection, self.source.protocol, name, self._buffer, self.firehose)
             self._run_and_stop(lambda: self._receive(consumer))
             consumer.remove_queue()
 

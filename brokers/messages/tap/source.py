@@ -3,9 +3,11 @@
 import secrets
 
 from brokers.messages.errors import TapError
+from brokers.messages.reading.protocols.choice import ProtocolChoice
 from brokers.messages.reading.protocols.traffic import fetch_has_amqp10_sign_ins, has_had_amqp10
 from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.tap.firehose import LONGEST_EXCHANGE_NAME, TapTarget
+from brokers.rabbitmq.amqp10.switching import Protocol
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Exchange, Queue
 from brokers.rabbitmq.own_queues import TAP_PREFIX, is_own_queue
@@ -42,6 +44,10 @@ class TapSource:
         self.node_count = len({listener.node for listener in overview.listeners or ()})
         self.policies = VhostPolicies.fetch(self._api, target.vhost, overview.rabbitmq_version or "")
         self.is_traced = not self.is_stream and self._fetch_is_traced()
+        self.protocol_choice = ProtocolChoice(broker, target.vhost, target.name)
+        self.protocol = Protocol.AMQP091
+        if self.is_stream:
+            self.protocol = self.protocol_choice.choose_for_stream(self.policies.version)
 
     def check(self) -> None:
         """Raise if a running tap would receive nothing more."""

@@ -263,7 +263,7 @@ class Channel:
         self._enable_transactions()
         self._send_ack_or_reject_frames(f.build_ack_or_reject_frame(self.number, f.BASIC_ACK, tag, 0) for tag in tags)
 
-    def reject(self, tag: int, *, requeue: bool) -> None:
+    def reject(self, tag: int, *, requeue: bool = False) -> None:
         """Reject a message with basic.reject, as a failing consumer would."""
         self._send_ack_or_reject_frames((f.build_ack_or_reject_frame(self.number, f.BASIC_REJECT, tag, int(requeue)),))
 

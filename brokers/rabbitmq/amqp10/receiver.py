@@ -9,7 +9,7 @@ from brokers.rabbitmq.amqp.fields import Table, encode_value
 from brokers.rabbitmq.amqp10 import codec
 from brokers.rabbitmq.amqp10.codec import Encoded, Symbol
 from brokers.rabbitmq.amqp10.connection import Amqp10Connection
-from brokers.rabbitmq.amqp10.frames import ACCEPTED, RELEASED
+from brokers.rabbitmq.amqp10.frames import ACCEPTED, REJECTED, RELEASED
 from brokers.rabbitmq.amqp10.message import read_payload
 from brokers.rabbitmq.amqp10.session import Link, Session, build_address
 from brokers.rabbitmq.amqp10.values import from_field
@@ -63,6 +63,9 @@ class Receiver(Session):
             raise link.error
         return [self.deliveries.popleft() for _ in range(len(self.deliveries))]
 
+    def get(self, queue: bytes) -> Delivery | None:
+        return next(iter(self.fetch(queue, 1)), None)
+
     def cancel_consumer(self, consumer: bytes) -> None:
         """Stop the deliveries, and wait for those that are on their way."""
         if self._is_active and consumer == self._consumer:
@@ -75,8 +78,16 @@ class Receiver(Session):
     def ack_messages_in_transaction(self, tags: Iterable[int]) -> None:
         self._settle(sorted(tags), ACCEPTED)
 
+    def reject(self, tag: int) -> None:
+        self._settle([tag], REJECTED)
+
     def requeue(self, tag: int, *, multiple: bool = False) -> None:
         self._settle(self._list_tags(tag, multiple=multiple), RELEASED)
+
+    def wait_for_deliveries(self) -> None:
+        """Wait for the ready messages that the consumer has room for."""
+        self._wait_for_queue(credit=self._room)
+        self._renew_credit()
 
     def wait_for_outcomes(self) -> None:
         """Stop the deliveries, and wait until the queue has every ack and requeue."""
@@ -129,9 +140,13 @@ class Receiver(Session):
         self._has_unproven_outcomes = True
         self._renew_credit()
 
+    @property
+    def _room(self) -> int:
+        return max(0, self._prefetch - self._counts[self._consumer])
+
     def _renew_credit(self) -> None:
         if self._link and self._is_active and not self._link.error and not self.error:
-            self.grant_credit(self._link, max(0, self._prefetch - self._counts[self._consumer]))
+            self.grant_credit(self._link, self._room)
 
     def _wait_for_queue(self, credit: int = 0) -> None:
         """The reply to a flow comes from the queue, after its earlier deliveries."""

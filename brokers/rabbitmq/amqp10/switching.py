@@ -35,6 +35,13 @@ def open_channel(connection: Connection, protocol: Protocol) -> Channel | Receiv
     return Receiver(get_companion(connection)) if protocol is Protocol.AMQP10 else connection.channel()
 
 
+def _wait_for_outcomes(channel: Channel | Receiver) -> None:
+    if isinstance(channel, Receiver):
+        channel.wait_for_outcomes()
+    else:
+        channel.set_prefetch(1)
+
+
 class _Unsettled(NamedTuple):
     channel: Channel | Receiver
     tag: int
@@ -83,11 +90,23 @@ class SwitchingChannel:
             raise self.error
         return tag
 
+    def get(self, queue: bytes) -> Delivery | None:
+        """Raises BrokerError."""
+        self._queue = queue
+        channel = self._channels[self._next_protocol]
+        for message in self._fetch(channel, 1):
+            self._deliver(channel, message, b"")
+        return self.deliveries.popleft() if self.deliveries else None
+
+    @property
+    def _next_protocol(self) -> Protocol:
+        return self._planned[0] if self._planned else Protocol.AMQP10
+
     def fill_prefetch(self) -> None:
         """Fetch the ready messages that the consumer has room for. As on a channel, a failure only sets `error`."""
         consumer = self._consumer
         while consumer is not None and self._counts[consumer] < self._prefetch and not self.error:
-            protocol = self._planned[0] if self._planned else Protocol.AMQP10
+            protocol = self._next_protocol
             room = min(self._prefetch - self._counts[consumer], _MAX_RUN)
             count = len(list(takewhile(protocol.__eq__, islice(self._planned, room)))) or 1
             channel = self._channels[protocol]
@@ -140,15 +159,18 @@ class SwitchingChannel:
                 channel.ack_messages_in_transaction(own)
         self.fill_prefetch()
 
+    def reject(self, tag: int) -> None:
+        """Each protocol waits for the other, so that the dead letters keep their order."""
+        [message] = self._settle([tag])
+        message.channel.reject(message.tag)
+        _wait_for_outcomes(message.channel)
+
     def requeue(self, tag: int, *, multiple: bool = False) -> None:
         """A quorum queue orders messages by the time of their requeue, so each protocol waits for the other."""
         messages = self._settle(self._list_tags(tag, multiple=multiple))
         for channel, run in groupby(messages, lambda message: message.channel):
             channel.requeue(max(message.tag for message in run), multiple=multiple)
-            if isinstance(channel, Receiver):
-                channel.wait_for_outcomes()
-            else:
-                channel.set_prefetch(1)
+            _wait_for_outcomes(channel)
 
     def close(self) -> None:
         """Requeue the unacked messages in order. Raises BrokerError."""

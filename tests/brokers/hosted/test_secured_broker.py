@@ -2,14 +2,19 @@
 
 import re
 import time
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from brokers.messages.ledger.spec import Target
+from brokers.messages.models import load_queue_protocol
 from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.amqp10.connection import Amqp10Connection
+from brokers.rabbitmq.amqp10.connection import get_companion
+from brokers.rabbitmq.amqp10.receiver import Receiver
 from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http.client import get_bearer_token
@@ -21,6 +26,7 @@ from dashboard.core.config.data_folder import BASE_DIR
 from tests.brokers.hosted.secured_broker import MONITOR_SCOPE, SecuredBroker, secured_broker
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
+from tests.support.messages.amqp10 import NULL, UUID, Amqp10App, build_message, split_delivery, text
 from tests.support.messages.dead_letters import Shop, replay
 from tests.support.warren.pages import read_html
 
@@ -41,10 +47,17 @@ def works(found: dict[str, ConnectionCheck]) -> set[str]:
     return {feature.name for feature in found["Features"].features if feature.verdict is CheckStatus.OK}
 
 
-def open_amqp_1_0(endpoint: Endpoint) -> None:
-    session = Amqp10Connection(find_amqp_address(endpoint, Management(endpoint).fetch_overview, "/"), 30)
-    session.open("test")
-    session.close()
+def replay_over_amqp10(secured: SecuredBroker, name: str, settings: dict[str, Any]) -> None:
+    row = add_broker(BrokerInput(name=name, **settings))
+    for queue in (name, f"{name}.dead"):
+        secured.broker.api("PUT", f"queues/%2F/{queue}", {"durable": True})
+    load_queue_protocol(row.pk, "/", f"{name}.dead").save_changes(chosen="1.0")
+    sent = build_message(b"1", properties=[NULL, NULL, NULL, text("subject")], application={"tenant": UUID})
+    with closing(Amqp10App(secured.broker, "/")) as app:
+        app.publish([sent], "", f"{name}.dead")
+        job = replay(row, "/", f"{name}.dead", target=Target("queue", queue=name))
+        assert job.state == "done", job.detail
+        assert split_delivery(app.receive(name, 1)[0]) == split_delivery(sent)
 
 
 def check_oauth(secured: SecuredBroker) -> None:
@@ -52,7 +65,7 @@ def check_oauth(secured: SecuredBroker) -> None:
     found = steps(endpoint)
     assert "valid for 10 minutes" in found["Token"].detail
     assert {"Replay", "Flow probe"} <= works(found)
-    open_amqp_1_0(endpoint)
+    replay_over_amqp10(secured, "oauth", secured.oauth())
     assert Management(replace(endpoint, oauth_client_id="client_secret_post")).whoami().name == "client_secret_post"
 
     monitoring = steps(replace(endpoint, oauth_scope="rabbitmq.tag:monitoring rabbitmq.read:*/warren.none"))
@@ -100,9 +113,10 @@ def check_renewal(secured: SecuredBroker) -> None:
     management = Management(endpoint)
     with connect(find_amqp_address(endpoint, management.fetch_overview, "/"), "test", 30) as connection:
         first, channel = get_bearer_token(endpoint), connection.channel()
+        receiver = Receiver(get_companion(connection))
         while time.time() < get_token_expiry(first).timestamp() + 1:
             connection.process_events(0.2)
-        assert channel.get(b"orders") is None
+        assert (channel.get(b"orders"), receiver.get(b"orders")) == (None, None)
     assert management.whoami().name == "client_secret_basic"
     assert "expired on" in failure(Endpoint(secured.broker.management, token=first))
 
@@ -114,7 +128,7 @@ def check_certificate(secured: SecuredBroker) -> None:
     assert "Replay" in works(found)
     # The administrator could declare queues, but the certificate's user can't.
     assert "Queues, exchanges and bindings" not in works(found)
-    open_amqp_1_0(replace(endpoint, amqp_urls=()))
+    replay_over_amqp10(secured, "certificate", secured.certificate() | {"amqp_urls": ()})
 
     anonymous = steps(replace(endpoint, amqp_external=False, client_cert_pem="", client_key_pem=""))["AMQP"]
     assert "a client certificate" in anonymous.remedy

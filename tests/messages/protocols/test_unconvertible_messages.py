@@ -14,6 +14,10 @@ from brokers.messages.reading.protocols.choice import UnreadableQueueError
 from brokers.messages.reading.read_decision import PeekRefusedError, plan_peek
 from brokers.messages.store.contents import read_content
 from brokers.rabbitmq.policies.derived import UNREACHABLE_LIMIT
+from dashboard.accounts.rights import Role
+from tests.messages.content.conftest import make_api_caller
+from tests.messages.tap.support import watch
+from tests.support.builders import make_user
 from tests.support.messages.amqp10 import NULL, UUID, build_message, symbol
 from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import replay as run_replay
@@ -145,3 +149,64 @@ def test_stream_is_read_whole(shop, handler):
     exported = []
     peek_queue(shop.row, shop.vhost, "events", 100, each=exported.append)
     assert [message.raw for message in exported] == [message.raw for message in report.messages]
+
+
+def get_via_gateway(shop, call, count, mode):
+    body = {"count": count, "ackmode": f"{mode}_requeue_false", "encoding": "auto"}
+    return call("POST", f"/rabbitmq/{shop.row.pk}/api/queues/{shop.vhost}/dead/get", body)
+
+
+def test_gateway_consumes_all_messages(shop, kinds):
+    call = make_api_caller(make_user("ada", Role.ADMINISTRATOR))
+    found = []
+    for count, mode in ((4, "ack"), (100, "reject")):
+        response = get_via_gateway(shop, call, count, mode)
+        assert response.status_code == 200, response.text
+        found += response.json()
+    require_all(shop, [message["payload"].encode() for message in found])
+    tables = [message["properties"].get("headers", {}).get("table") for message in found]
+    assert tables.count({"a": 1}) == len(BODIES) - len(kinds)
+    assert (shop.count("dead"), list_archived_bodies()) == (0, [])
+
+
+@pytest.mark.parametrize("kinds", ["uuid"], indirect=True)
+def test_gateway_rejects_into_the_queues_own_route(shop, kinds):
+    shop.channel.queue_declare("parked", durable=True)
+    route = {"dead-letter-exchange": "", "dead-letter-routing-key": "parked"}
+    shop.broker.api("PUT", f"policies/{shop.vhost}/route", {"pattern": "^dead$", "definition": route})
+    response = get_via_gateway(shop, make_api_caller(make_user("ada", Role.ADMINISTRATOR)), 100, "reject")
+    shop.wait("parked", len(BODIES))
+    assert peek(shop, "parked") == [message["payload"].encode() for message in response.json()]
+
+
+@pytest.mark.parametrize("shop", ["quorum"], indirect=True)
+@pytest.mark.parametrize("limit", [0, 1, 20])
+def test_refused_gateway_gets_lose_no_message(shop, limit):
+    shop.channel.queue_delete("dead")
+    shop.channel.queue_declare("dead", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": limit})
+    shop.show_consumers(work=("1.0",))
+    fill(shop, {3: "uuid"})
+    shop.channel.basic_publish("", "dead", b'{"password": "hunter2"}')
+    call = make_api_caller(make_user("ada", Role.ADMINISTRATOR))
+    returned = 0
+    for _ in range(limit + 2):
+        response = get_via_gateway(shop, call, 100, "ack")
+        returned += len(response.json()) if response.status_code == 200 else 0
+    wait_until(lambda: not lock_cleanup.release_abandoned_locks(), 60, "the safety queue is gone")
+    wait_until(lambda: shop.count("dead") + len(list_archived_bodies()) + returned == 11, 30, "all messages are there")
+
+
+@pytest.mark.parametrize("shop", ["classic"], indirect=True)
+@pytest.mark.parametrize("handler", ["", "0-9-1"])
+def test_stream_is_tapped_whole(shop, handler):
+    shop.channel.queue_declare("events", durable=True, arguments={"x-queue-type": "stream"})
+    if handler:
+        load_queue_protocol(shop.row.pk, shop.vhost, "events").save_changes(chosen=handler)
+        with watch(shop.row, shop.vhost, "events") as session:
+            fill(shop, {2: "uuid"}, "events")
+            wait_until(session.ended.is_set, 20, "RabbitMQ closes the connection")
+        assert "Try again." in session.end_reason
+    with watch(shop.row, shop.vhost, "events") as session:
+        fill(shop, {2: "uuid", 6: "uuid"}, "events")
+        wait_until(lambda: session.buffer.received == len(BODIES), 20, "all arrive", lambda: session.end_reason)
+        assert [message.delivery.body for message in iter(session.buffer.pop, None)] == BODIES

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from brokers.messages.models import load_queue_protocol
 from brokers.messages.tap import consumer, slots
 from brokers.messages.tap import queue as tap_queue
 from brokers.registry.services import BrokerInput, add_broker
@@ -183,7 +184,8 @@ def test_stalled_viewer_makes_the_tap_unbind_between_samples(node):
         assert publisher.counts["published"] == publisher.counts["confirmed"] == count(channel, "work")
 
 
-def test_stream_tap_keeps_up_over_tls_and_stops_if_it_cannot(tmp_path, monkeypatch):
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_stream_tap_keeps_up_over_tls_and_stops_if_it_cannot(tmp_path, monkeypatch, protocol):
     ca = make_certificate("Test CA", authority=True)
     pair = make_certificate("rabbit", "127.0.0.1", signed_by=ca)
     port = free_port()
@@ -195,7 +197,9 @@ def test_stream_tap_keeps_up_over_tls_and_stops_if_it_cannot(tmp_path, monkeypat
         tls = {"amqp_urls": (f"amqps://127.0.0.1:{port}",), "ca_pem": ca.cert_pem}
         here = add_broker(BrokerInput(name="tls", **broker.warren_settings, **tls))
         declare_orders(broker.connect().channel(), **{"x-queue-type": "stream"})
+        load_queue_protocol(here.pk, "/", "work").save_changes(chosen=protocol)
         with watch(here, "/") as session:
+            assert session.tap.source.protocol == protocol
             with Publisher(broker.amqp, "/") as publisher:
                 publisher.wait_for("confirmed", 8000)
             wait_until(lambda: session.buffer.received == publisher.counts["published"], 3, "the tap has all")

@@ -101,7 +101,7 @@ def _peek_stream(
     stream = info.record.name
     choice = ProtocolChoice(broker, vhost, stream)
     with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: peek") as connection, choice.watch():
-        protocol = choice.choose_for_stream(connection)
+        protocol = choice.choose_for_stream(connection.server_version)
         for at, message in read_stream(connection, protocol, stream.encode(), plan.messages, offset, most, at_most_s):
             if is_canceled and is_canceled():
                 break

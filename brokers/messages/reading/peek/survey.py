@@ -59,7 +59,9 @@ class QueueSurvey:
         self._count = 0
         self._heard_at = clock.monotonic()
 
-    def choose_protocols(self, count: int, resolved_job_id: int | None = None) -> ReadProtocols:
+    def choose_protocols(
+        self, count: int, resolved_job_id: int | None = None, handler: Protocol | None = None
+    ) -> ReadProtocols:
         """Return how to read up to `count` messages. Raises BrokerError or QueueBusyError."""
         hold = self._hold
         self._count = count
@@ -70,7 +72,7 @@ class QueueSurvey:
         if choice.row.lost_deliveries:
             self._require_deliveries(choice, 1)
         survey = Survey(self._read, lambda: self._isolate(choice)) if self._can_read_twice else None
-        protocols = choice.choose(self._connections[0], survey)
+        protocols = choice.choose(self._connections[0], survey, handler)
         hold.protocol_choice = choice
         return protocols
 

@@ -100,13 +100,17 @@ class ProtocolChoice:
         self._unproven: set[Protocol] = set()
         self._connection: Connection | None = None
 
-    def choose(self, connection: Connection, survey: Survey | None) -> ReadProtocols:
-        """`survey` is None if reading the messages twice isn't safe. Raises BrokerError."""
+    def choose(self, connection: Connection, survey: Survey | None, handler: Protocol | None = None) -> ReadProtocols:
+        """`survey` is None if reading the messages twice isn't safe. Raises BrokerError.
+
+        A caller that consumes the messages itself passes its protocol as `handler`.
+        """
         version = connection.server_version
         self._has_amqp10 = has_amqp10(version)
-        self._checks_mqtt = parse_major_minor_version(version) >= _HAS_MQTT_5 and not self.row.accepts_differences
+        has_mqtt_5 = parse_major_minor_version(version) >= _HAS_MQTT_5
+        self._checks_mqtt = has_mqtt_5 and not handler and not self.row.accepts_differences
         if self._has_amqp10:
-            self._common = self._keep_protocol_of_unfinished_job(self._find_common_protocol())
+            self._common = handler or self._keep_protocol_of_unfinished_job(self._find_common_protocol())
         if not self._has_amqp10 or (self._common and self._common not in self.row.failed_over):
             may_fail = self._has_amqp10 and has_had_amqp10(self._broker, asks_broker=False)
             protocols = ReadProtocols(self._common or Protocol.AMQP091, may_fail=may_fail)
@@ -116,9 +120,9 @@ class ProtocolChoice:
         self._connection = connection
         return replace(protocols, adapt=self.adapt)
 
-    def choose_for_stream(self, connection: Connection) -> Protocol:
+    def choose_for_stream(self, version: str) -> Protocol:
         """A stream stores every message in its 1.0 form, so that form is exact for all handlers."""
-        self._has_amqp10 = has_amqp10(connection.server_version)
+        self._has_amqp10 = has_amqp10(version)
         if not self._has_amqp10:
             return Protocol.AMQP091
         is_amqp091 = self._find_common_protocol() is Protocol.AMQP091 and not self.row.failed_over
