@@ -1,11 +1,17 @@
 """Warren's own AMQP 1.0 reads cause no false problem, and outlast an alarm and an old target."""
 
+import time
+
 import pytest
 
 from brokers.detection.detectors import disappearances
 from brokers.messages.ledger.spec import Target
 from brokers.messages.models import load_queue_protocol
 from brokers.messages.reading.peek.peeking import peek_queue
+from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.amqp10.connection import get_companion
+from brokers.rabbitmq.amqp10.receiver import Receiver
+from brokers.registry.connections import get_amqp_address
 from tests.messages.auto_scans.site import poll_now
 from tests.messages.protocols.conftest import MixedShop
 from tests.support.messages.amqp10 import NULL, build_message, text
@@ -53,6 +59,18 @@ def test_alarm_during_a_comparison_asks_no_question(tmp_path, request):
     assert load_queue_protocol(shop.row.pk, shop.vhost, "dead").question == ""
     cluster.ctl("set_vm_memory_high_watermark", "0.6")
     assert shop.run().counts["sent"] == 2
+
+
+def test_heartbeats_keep_an_idle_connection_open(tmp_path):
+    with run_own_broker(VERSIONS[-1], tmp_path / "rabbitmq", config="heartbeat = 2") as server:
+        shop = Shop(server, server.make_vhost())
+        with connect(get_amqp_address(register_test_broker(server), shop.vhost), "test") as connection:
+            receiver = Receiver(get_companion(connection))
+            assert receiver.connection.heartbeat_every_s <= 1
+            end = time.monotonic() + 10
+            while time.monotonic() < end:
+                connection.process_events(0.1)
+            assert receiver.get(b"dead") is None
 
 
 @pytest.mark.amqp10
