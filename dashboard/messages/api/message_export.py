@@ -5,11 +5,13 @@ from collections.abc import Iterator, Sequence
 import msgspec
 from django.http import HttpRequest, StreamingHttpResponse
 
-from brokers.messages.errors import MaskedExportError
+from brokers.messages.errors import InexactExportError, MaskedExportError
 from brokers.messages.index.export import ScanExport
 from brokers.messages.index.store import ScanUnavailableError
+from brokers.messages.models import describe_protocol_question
 from dashboard.accounts.api.streaming import BrokenOffError, build_download_response
 from dashboard.accounts.audit import Actor
+from dashboard.core.api.errors import ProblemError
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.actions.scans import record_export_in_audit_log
 from dashboard.messages.api.cross_site import reject_cross_site_request
@@ -23,13 +25,15 @@ def stream_messages(
 ) -> StreamingHttpResponse:
     """Return the download. `reveal` is the reason to export masked values, if any.
 
-    Raises MaskedExportError, ScanUnavailableError, the errors of a reveal, or ProblemError if too many downloads run.
+    Raises MaskedExportError, ScanUnavailableError, the errors of a reveal, or ProblemError.
     """
     if reveal:
         reject_cross_site_request(request)
     parts = []
     for export in (export for export in exports if export.count):
         scan = export.scan
+        if not scan.is_archive and (question := describe_protocol_question(scan.broker_id, scan.vhost, scan.queue)):
+            raise ProblemError(409, InexactExportError(question).detail)
         place = scan.broker, scan.vhost, scan.queue
         reader = get_masked_or_unmasked_content_reader(actor, *place, reveal, messages=export.count)
         if not allow_masks and export.has_masks(reader):

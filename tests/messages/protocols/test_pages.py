@@ -13,6 +13,7 @@ from tests.messages.auto_scans.site import poll_now
 from tests.support.builders import make_user
 from tests.support.messages.amqp10 import NULL, UUID, build_message, symbol, text, timestamp
 from tests.support.messages.dead_letters import replay
+from tests.support.messages.scans import scan_queue
 from tests.support.warren.pages import read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.amqp10]
@@ -55,6 +56,9 @@ def test_messages_stay_until_the_protocol_is_chosen_if_comparing_is_refused(shop
     client = signed_in(make_user("maya", Role.ADMINISTRATOR))
     query = f"?vhost={shop.vhost}&name=dead"
     assert "leaves some messages" in read_html(client.get(f"/brokers/{shop.row.pk}/queue/messages{query}"))
+    scan_queue(shop.row, shop.vhost)
+    export = client.get(f"/brokers/{shop.row.pk}/dead-letters/export{query}&download")
+    assert (export.status_code, "Message protocol" in read_html(export)) == (409, True)
     assert client.post(f"/brokers/{shop.row.pk}/queue/protocol{query}", {"protocol": "1.0"}).status_code == 302
     assert AuditEntry.objects.filter(action="letters.set_protocol").count() == 1
     shop.run()
