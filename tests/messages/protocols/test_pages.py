@@ -51,12 +51,13 @@ def test_messages_stay_until_the_protocol_is_chosen_if_comparing_is_refused(shop
 
     with Spool() as spool, pytest.raises(ActionRefusedError, match="Message protocol"):
         export_queue_messages(get_command_line_actor(), shop.row, shop.vhost, "dead", 10, spool)
+    # After a poll, Warren can know the consumer.
+    scan_queue(shop.row, shop.vhost)
 
     poll_now(shop.row.pk)
     client = signed_in(make_user("maya", Role.ADMINISTRATOR))
     query = f"?vhost={shop.vhost}&name=dead"
     assert "leaves some messages" in read_html(client.get(f"/brokers/{shop.row.pk}/queue/messages{query}"))
-    scan_queue(shop.row, shop.vhost)
     export = client.get(f"/brokers/{shop.row.pk}/dead-letters/export{query}&download")
     assert (export.status_code, "Message protocol" in read_html(export)) == (409, True)
     assert client.post(f"/brokers/{shop.row.pk}/queue/protocol{query}", {"protocol": "1.0"}).status_code == 302
