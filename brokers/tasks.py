@@ -1,7 +1,9 @@
 """The Celery tasks that join polling, detection, problem tracking and notifications."""
 
+from collections.abc import Sequence
 from functools import partial
 
+from brokers.alerts.evaluation.evaluate import EVALUATION, evaluate_rules
 from brokers.core import clock
 from brokers.core.batch_delete import delete_in_batches
 from brokers.core.clock import DAY_MS
@@ -13,14 +15,16 @@ from brokers.detection.registry import get_detectors
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence
 from brokers.jobs.periodic.parts import run_part
-from brokers.jobs.periodic.runner import run_task
-from brokers.notifications.schedule import TRACK
-from brokers.notifications.tasks import create_and_deliver_notifications
-from brokers.polling import tasks as polling
+from brokers.jobs.periodic.runner import is_resting, run_task
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.polling.models import PollState
 from brokers.polling.outcome import PollOutcome
+from brokers.polling.poll import Poll
+from brokers.polling.snapshot.labels import get_label_cache
 from brokers.polling.state import UNREACHABLE_FAILURES
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.broker_problems import BrokerProblems
+from brokers.problems.tracking import track_problems
 from brokers.registry.models import Broker
 
 KEEP_RESOLVED_MS = 30 * DAY_MS
@@ -30,23 +34,40 @@ _NEW_MS = 90_000
 
 
 def poll(broker_id: int, token: str) -> str:
-    """Poll a broker, and then look for problems. Live pages have the poll's data by then."""
-    with check_caches_once():
-        outcome = polling.poll(broker_id, token)
-    if outcome == PollOutcome.STORED:
-        has_changed = detect_after_poll(broker_id, clock.now_ms(), may_rest=True)
+    """Take a claimed broker from its metrics to its notifications. Live pages have the data once it is stored."""
+    attempt = Poll(broker_id, token)
+    with check_caches_once(), attempt.record_errors():
+        responses = attempt.fetch()
+        attempt.store(responses)
+    if attempt.outcome is PollOutcome.STORED:
+        # If the last evaluation is still running, the next one catches up on this snapshot.
+        evaluate = partial(evaluate_rules, broker_id, get_label_cache(broker_id).directory)
+        run_part(EVALUATION, broker_id, evaluate, default=0, threads=1)
+        has_news = detect_after_poll(broker_id, clock.now_ms(), may_rest=True)
     else:
-        has_changed = PollState.objects.filter(broker_id=broker_id, failures=UNREACHABLE_FAILURES).exists()
-    if has_changed:
-        run_task(TRACK)
-    return outcome
+        has_news = PollState.objects.filter(broker_id=broker_id, failures=UNREACHABLE_FAILURES).exists()
+    if has_news and not is_resting(TRACK):
+        problems = track_problems(clock.now_ms())
+        notify(problems)
+    return attempt.outcome
 
 
 def track() -> None:
-    """Check any poll that is still unchecked, record the start and end of problems, and notify about them."""
+    """Run a poll's last three steps for all brokers, because a poll skips them while they rest."""
     for broker_id in Broker.objects.values_list("pk", flat=True):
         detect_after_poll(broker_id, clock.now_ms())
-    create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
+    track_and_notify()
+
+
+def track_and_notify() -> None:
+    """Run a poll's last two steps. Beat starts this as soon as an alert fires or a notification is due."""
+    problems = track_problems(clock.now_ms())
+    notify(problems)
+
+
+def notify(problems: Sequence[BrokerProblems]) -> None:
+    if create_due_notifications(problems=problems):
+        run_task(DELIVER)
 
 
 def check() -> None:
@@ -68,7 +89,7 @@ def _run_due_detectors(schedule: Schedule) -> None:
         )
         # Tracking may be resting.
         if result and any(map(_must_notify_now, result.findings)):
-            create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
+            track_and_notify()
 
 
 def _must_notify_now(finding: Finding) -> bool:

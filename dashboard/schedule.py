@@ -47,7 +47,7 @@ OUTAGE_ALERTS = PeriodicTask(
 )
 NOTIFY = PeriodicTask(
     label="Notification creation",
-    run="brokers.notifications.tasks.create_and_deliver_notifications",
+    run="brokers.tasks.track_and_notify",
     interval_s=1,
     needs_rows="brokers.notifications.due_check.CANDIDATES",
     is_due="brokers.notifications.due_check.has_pending_notifications",

@@ -89,6 +89,11 @@ def _measure_polls(folder: str, queues: int, polls: int, is_plain: bool) -> list
     from brokers.polling.models import PollState
     from brokers.registry import services
 
+    try:
+        from tests.support.warren.polls import fetch_and_store
+    except ImportError:  # a checkout of 1.x
+        fetch_and_store = poll.poll_broker
+
     call_command("migrate", verbosity=0)
     chance, medians, failures = random.Random(1), [], []
     with _PreparedCluster() as cluster:
@@ -109,7 +114,7 @@ def _measure_polls(folder: str, queues: int, polls: int, is_plain: bool) -> list
                 claim = claims.claim_poll(broker.id, time.time_ns() // 1_000_000)
                 assert claim is not None
                 began = time.process_time()
-                outcome = poll.poll_broker(broker.id, claim.token)
+                outcome = fetch_and_store(broker.id, claim.token)
                 spent_ms = (time.process_time() - began) * 1000
                 if outcome is not poll.PollOutcome.STORED:
                     # On a busy machine, building a response for the first time can exceed the poll's timeout.

@@ -8,7 +8,7 @@ import logging
 from celery import current_app
 
 from brokers.core import clock
-from brokers.metrics.series.signals import definitions_read, snapshot_stored
+from brokers.metrics.series.signals import definitions_read
 from brokers.polling import DEFINITIONS_TASK, POLL_TASK, disk
 from brokers.polling.claims import (
     POLL_DEADLINE_S,
@@ -22,8 +22,6 @@ from brokers.polling.claims import (
 from brokers.polling.definitions.refresh import refresh_definitions
 from brokers.polling.due_check import is_anything_due
 from brokers.polling.outcome import PollOutcome
-from brokers.polling.poll import poll_broker_and_log_errors
-from brokers.polling.snapshot.labels import get_label_cache
 
 logger = logging.getLogger(__name__)
 
@@ -48,14 +46,6 @@ def dispatch() -> int:
         for broker_id in list_broker_ids_due_for_poll(moment, PollType.DEFINITIONS)[:readings]:
             sent += _claim_and_enqueue_poll(broker_id, moment, PollType.DEFINITIONS)
     return sent
-
-
-def poll(broker_id: int, token: str) -> str:
-    """Poll a broker that has already been claimed, and send the `snapshot_stored` signal on success."""
-    outcome = poll_broker_and_log_errors(broker_id, token)
-    if outcome is PollOutcome.STORED:
-        snapshot_stored.send_robust(None, broker_id=broker_id, directory=get_label_cache(broker_id).directory)
-    return outcome
 
 
 def definitions(broker_id: int, token: str) -> str:

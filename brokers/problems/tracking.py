@@ -50,7 +50,7 @@ class _Row(NamedTuple):
     acknowledged_ms: int | None
 
 
-def record_new_and_resolved_problems(now_ms: int) -> list[BrokerProblems]:
+def track_problems(now_ms: int) -> list[BrokerProblems]:
     """Record which problems have started or ended, and return the open ones."""
     brokers = list_all_problems(now_ms)
     for listed in brokers:

@@ -13,7 +13,7 @@ from brokers.core.clock import now_ms
 from brokers.findings.faults import ProblemIdentity
 from brokers.notifications.compose import create_due_notifications
 from brokers.problems.links import get_problem_url
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.problems.queries.filters import LISTED_SINGLY
@@ -74,7 +74,7 @@ def test_acknowledging_a_problem_stops_its_notifications(mara: Client) -> None:
 def test_group_that_was_listed_before_it_was_tracked_can_be_acknowledged(mara: Client) -> None:
     store_poll(*(queue_without_consumers("a", f"q{number}") for number in range(12)))
     form = find_acknowledge_form(mara)
-    record_new_and_resolved_problems(now_ms() + 5_000)
+    track_problems(now_ms() + 5_000)
     mara.post(*form)
     assert set(get_problem_statuses().values()) == {"acknowledged"}
 

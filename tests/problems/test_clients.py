@@ -12,7 +12,7 @@ from brokers.detection.clients.drop_causes import Routing, read_publishers
 from brokers.detection.clients.reading import get_api
 from brokers.findings.models import DetectorRecord, Occurrence, Source
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.details import QueueDetail
 from brokers.timeline.models import ObservedChange
 from dashboard.accounts.models import Role
@@ -40,7 +40,7 @@ def connect(broker, vhost):
 
 def run_checks(vhost, **must_succeed):
     tasks.check_urgent()
-    record_new_and_resolved_problems(now_ms())
+    track_problems(now_ms())
     assert list(DetectorRecord.objects.filter(**must_succeed).exclude(error="").values_list("error")) == []
     found = Occurrence.objects.filter(source=Source.CLIENTS, vhost=vhost, ended_ms=None).exclude(severity="notice")
     return {one.name: one for one in found}

@@ -17,7 +17,8 @@ from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.outcome import PollOutcome
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.polling.poll import Poll
+from brokers.problems.tracking import track_problems
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems
@@ -74,7 +75,8 @@ def test_new_module_is_all_that_a_detector_needs(clock, new_module):
 def test_poll_task_detects_and_records_a_problem(clock, monkeypatch):
     broker = make_broker()
     append_snapshot(broker, {Kind.QUEUE: [queue_without_consumers("/", "orders")]}, at_ms=clock.now_ms)
-    monkeypatch.setattr("brokers.polling.tasks.poll", lambda *_: PollOutcome.STORED)
+    monkeypatch.setattr(Poll, "fetch", lambda _: None)
+    monkeypatch.setattr(Poll, "store", lambda attempt, _: setattr(attempt, "outcome", PollOutcome.STORED))
     problem_tasks.poll(broker.pk, "token")
     assert Occurrence.objects.get().title == "No consumers"
 
@@ -110,12 +112,12 @@ def test_acknowledging_closes_an_event_but_not_the_next_one(clock):
     event = replace(DROPS, is_event=True, since_ms=clock.now_ms)
     store_findings(broker, "unroutable", event)
     acknowledge_problems(get_command_line_actor(), [list_problem_rows()[0].problem])
-    record_new_and_resolved_problems(clock.now_ms)
+    track_problems(clock.now_ms)
     assert get_current_findings(broker.pk).findings == []
     assert Occurrence.objects.get().ending.startswith("Acknowledged by")
     for _ in range(2):
         clock.advance(10)
         store_findings(broker, "unroutable", replace(event, since_ms=clock.now_ms))
-        record_new_and_resolved_problems(clock.now_ms)
+        track_problems(clock.now_ms)
         assert get_problem_statuses() == {"Drops on orders": "unacknowledged"}
     assert [bool(one.ending) for one in Occurrence.objects.order_by("pk")] == [True, True, False]

@@ -26,7 +26,7 @@ from brokers.notifications.delivery import send_due_notifications
 from brokers.notifications.message import deserialize_notification
 from brokers.problems.links import get_problem_url
 from brokers.problems.scans import sync_failure_problems
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.models import AuditEntry, Role
@@ -231,7 +231,7 @@ def test_problem_ends_when_the_messages_are_purged_or_after_a_week(scene):
     scene.shop.take("dead")
     scene.scan(NEW)
     run_detector(get_detectors()["failure_groups"], scene.broker, now_ms() + 8 * DAY_MS)
-    record_new_and_resolved_problems(now_ms())
+    track_problems(now_ms())
     purged, aged = Occurrence.objects.exclude(ended_ms=None).order_by("pk")
     assert "no messages left" in purged.detail
     assert "no longer new" in aged.detail
@@ -325,7 +325,7 @@ def test_owner_hears_that_scans_stopped_until_they_resume(scene):
     def notify(obstacle):
         scene.broker.auto_scan_queues.update(**obstacle._asdict())
         detect_problems(scene.broker)
-        record_new_and_resolved_problems(now_ms())
+        track_problems(now_ms())
         return scene.notify()
 
     scene.broker.auto_scan_queues.create(vhost=scene.vhost, queue="dead", attempted_ms=0)
@@ -347,7 +347,7 @@ def test_owner_hears_that_collecting_stopped_until_it_resumes(scene):
     def notify(obstacle):
         rule.collected.update(**obstacle._asdict())
         detect_problems(scene.broker)
-        record_new_and_resolved_problems(now_ms())
+        track_problems(now_ms())
         return scene.notify()
 
     rule = scene.broker.auto_scan_rules.create(mode="collect")

@@ -6,7 +6,7 @@ import pytest
 from django.test import Client
 
 from brokers.core.clock import now_ms
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.problems.queries.open_problems import list_open_problems
@@ -54,7 +54,7 @@ def test_api_lists_each_problem_with_its_incident() -> None:
     [node] = [item for item in api.get("/problems")["items"] if item["kind"] == "node"]
     assert node["incident"]["cause"] == node["key"]
     assert api.get(f"/problems?incident={node['incident']['key']}")["total"] == 13
-    record_new_and_resolved_problems(now_ms())
+    track_problems(now_ms())
     assert api.get(node["url"])["incident"] == node["incident"]
 
 

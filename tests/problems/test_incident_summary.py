@@ -6,7 +6,7 @@ from brokers.core.clock import now_ms
 from brokers.detection.advice.consumers import fit_advice_to_evidence
 from brokers.findings.models import Occurrence
 from brokers.problems.problem import Problem
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
 from dashboard.timeline.queries import list_related_changes
@@ -24,7 +24,7 @@ def test_resolved_failure_keeps_its_total():
     broker = store_poll(snapshot_queue("/", "pay.a", ready=0, detail=QueueDetail("quorum")))
     for messages in (40, 1234):
         store_findings(broker, "failing", build_finding("failing", "Failing", messages=messages))
-        record_new_and_resolved_problems(now_ms())
+        track_problems(now_ms())
     [row] = list_problem_rows()
     store_findings(broker, "failing")
     Occurrence.objects.update(ended_ms=now_ms())

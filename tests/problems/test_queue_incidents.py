@@ -8,7 +8,7 @@ from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence
 from brokers.problems.links import get_problem_url
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
@@ -44,7 +44,7 @@ class Scene:
 
     def detect(self, *findings):
         store_findings(self.broker, "failing", *findings)
-        record_new_and_resolved_problems(now_ms())
+        track_problems(now_ms())
 
     def fire(self, title, queue="pay", **rule):
         return fire_alert(make_rule(title, **rule), self.broker, "a", queue)
@@ -54,7 +54,7 @@ class Scene:
         fields = {"name": "dead", "title": f"Group {number}", "queues": queues, "source_queue": source}
         self.groups.append(build_finding(f"failure.{number}", since_ms=now_ms() - age_ms, **fields))
         store_findings(self.broker, "failure_groups", *self.groups)
-        record_new_and_resolved_problems(now_ms())
+        track_problems(now_ms())
 
     def acknowledge(self):
         Page.open(self.client, list_problem_rows()[0].url).press("Acknowledge")

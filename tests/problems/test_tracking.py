@@ -9,7 +9,7 @@ from brokers.findings.models import Occurrence
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.problems.links import get_alerts_url
-from brokers.problems.tracking import GRACE_MS, record_new_and_resolved_problems
+from brokers.problems.tracking import GRACE_MS, track_problems
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems
@@ -30,9 +30,9 @@ HEALTHY = snapshot_queue("a", "orders", ready=0, unacked=0, consumers=1)
 
 def test_start_time_of_a_preexisting_problem_is_marked_inexact() -> None:
     broker, now = store_poll(queue_without_consumers("a", "old", 50), HEALTHY), now_ms()
-    record_new_and_resolved_problems(now)
+    track_problems(now)
     store_poll(queue_without_consumers("a", "old", 50), queue_without_consumers("a", "orders"), broker=broker)
-    record_new_and_resolved_problems(now + 15_000)
+    track_problems(now + 15_000)
     starts = [(row.object, row.since_ms, row.since_before) for row in list_problem_rows()]
     assert starts == [("old", now, True), ("orders", now + 15_000, False)]
 
@@ -43,7 +43,7 @@ def test_recorded_problem_keeps_its_highest_severity() -> None:
     recorded = []
     for severity in ("warning", "critical", "warning"):
         Alert.objects.update(severity=severity)
-        record_new_and_resolved_problems(now_ms())
+        track_problems(now_ms())
         recorded.append(Occurrence.objects.get().severity)
     assert recorded == ["warning", "critical", "critical"]
 
@@ -53,33 +53,33 @@ def test_acknowledgment_survives_a_brief_recovery() -> None:
     acknowledge_problems(get_command_line_actor(), [list_problem_rows()[0].problem])
     for healthy_ms, status in ((GRACE_MS // 2, "acknowledged"), (GRACE_MS, "unacknowledged")):
         store_poll(HEALTHY, broker=broker)
-        record_new_and_resolved_problems(now)
-        record_new_and_resolved_problems(now + healthy_ms)
+        track_problems(now)
+        track_problems(now + healthy_ms)
         store_poll(queue_without_consumers("a", "orders"), broker=broker)
-        record_new_and_resolved_problems(now + healthy_ms)
+        track_problems(now + healthy_ms)
         assert get_problem_statuses() == {"No consumers on orders": status}
     assert list(Occurrence.objects.order_by("pk").values_list("ended_ms", flat=True)) == [now, None]
 
 
 def test_consumer_that_appears_in_a_failover_is_no_recovery_yet() -> None:
     broker, now = store_poll(queue_without_consumers("a", "orders")), now_ms()
-    record_new_and_resolved_problems(now)
+    track_problems(now)
     store_poll(HEALTHY, broker=broker)
     failover = BrokerEvent.objects.create(broker=broker, at_ms=get_latest_snapshot(broker.pk).at_ms, kind="node_up")
     for later_ms in (0, GRACE_MS):
-        record_new_and_resolved_problems(now + later_ms)
+        track_problems(now + later_ms)
     assert Occurrence.objects.get().ended_ms is None
     failover.delete()
-    record_new_and_resolved_problems(now + GRACE_MS)
+    track_problems(now + GRACE_MS)
     assert Occurrence.objects.get().ended_ms == now
 
 
 def test_problem_is_not_resolved_while_its_broker_is_unreachable() -> None:
     broker, now = store_poll(queue_without_consumers("a", "orders")), now_ms()
-    record_new_and_resolved_problems(now)
+    track_problems(now)
     PollState.objects.filter(broker=broker).update(failures=5, failing_since_ms=now)
     for later_ms in (1_000, 2 * GRACE_MS):
-        record_new_and_resolved_problems(now + later_ms)
+        track_problems(now + later_ms)
     assert list(get_problem_statuses()) == ["Broker unreachable on "]
     assert Occurrence.objects.filter(ended_ms=None, missing_ms=None).count() == 2
     url = f"/brokers/{broker.pk}/problems/{Occurrence.objects.get(kind='queue').key}"
@@ -96,7 +96,7 @@ def test_notification_link_works_after_the_problem_is_resolved() -> None:
     Alert.objects.update(state=AlertPhase.ENDED, ended_ms=now_ms())
     now = now_ms()
     for later_ms in (0, GRACE_MS):
-        record_new_and_resolved_problems(now + later_ms)
+        track_problems(now + later_ms)
     text = Page.open(client, url).text
     assert "Threshold 100" in text
     assert "Resolved at" in text

@@ -13,7 +13,7 @@ from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import DetectorRecord, Occurrence, Source
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from brokers.teams.models import Team
@@ -76,7 +76,7 @@ def shop() -> Shop:
         vhost="hidden-vhost",
         selection=NameSelection.from_fields("zzz"),
     )
-    record_new_and_resolved_problems(now)
+    track_problems(now)
     user = make_user("limited", (Role.OPERATOR, broker, "mine"))
     return Shop(broker, user, signed_in(user))
 

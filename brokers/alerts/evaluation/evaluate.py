@@ -8,7 +8,6 @@ from functools import partial
 from django.db import transaction
 from django.db.models import F
 
-from brokers.alerts.apps import RULE_PART
 from brokers.alerts.evaluation import memory, record
 from brokers.alerts.evaluation.absence import AbsenceFinder
 from brokers.alerts.evaluation.aggregation import Aggregator, drop_inconclusive_sums
@@ -41,6 +40,9 @@ SILENCE_GRACE_MS = 10_000
 # If the last evaluation is this far ahead of the newest poll, the clock has been set back.
 AHEAD_MS = 60_000
 
+EVALUATION = "Alert evaluation"
+# Followed by the ID of a rule.
+RULE_PART = "Alert rule"
 PREFETCH_PART = "Alert metric prefetch"
 _UNEXPECTED_ERROR = "The evaluation failed unexpectedly. See Warren’s log for details."
 

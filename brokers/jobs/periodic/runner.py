@@ -50,9 +50,14 @@ def _needs_retry(task: PeriodicTask) -> bool:
     return status.has_failed(task.label)
 
 
+def is_resting(task: PeriodicTask) -> bool:
+    """Return whether a task has used up its share of this process's CPU time."""
+    return clock.monotonic() < _paused_until.get(task.name, 0)
+
+
 def run_task(task: PeriodicTask, *arguments: Any) -> None:
     """Run a task and store its result. If there are arguments, the first is a broker ID."""
-    if clock.monotonic() < _paused_until.get(task.name, 0):
+    if is_resting(task):
         return
     began = time.thread_time()
     if arguments or not task.brokers:

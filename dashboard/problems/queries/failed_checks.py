@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from brokers.alerts.apps import EVALUATION, RULE_PART
+from brokers.alerts.evaluation.evaluate import EVALUATION, RULE_PART
 from brokers.core import clock
 from brokers.detection.detector import Schedule
 from brokers.detection.registry import get_detectors

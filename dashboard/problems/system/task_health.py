@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from brokers.alerts.apps import EVALUATION, RULE_PART
+from brokers.alerts.evaluation.evaluate import EVALUATION, RULE_PART
 from brokers.alerts.models import Channel, Rule
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.jobs.periodic.models import TaskStatus

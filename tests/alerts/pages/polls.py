@@ -8,7 +8,7 @@ from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.detection.after_poll import detect_after_poll
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.models import Broker
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
@@ -33,7 +33,7 @@ def go_on(lag: float, polls: int) -> None:
             _store(broker, last_ms + EVERY_MS, lag)
             evaluate_rules(broker.pk)
             detect_after_poll(broker.pk, last_ms + EVERY_MS)
-            record_new_and_resolved_problems(last_ms + EVERY_MS)
+            track_problems(last_ms + EVERY_MS)
 
 
 def _store(broker: Broker, at_ms: int, lag: float, *, every_ms: int = EVERY_MS) -> None:

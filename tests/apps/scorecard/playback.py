@@ -48,7 +48,7 @@ _POLLS_PER_PAGE_CHECK = 7
 _STEPS = (
     "brokers.alerts.tasks.evaluate_outage_rules",
     "brokers.tasks.track",
-    "brokers.notifications.tasks.create_and_deliver_notifications",
+    "brokers.tasks.track_and_notify",
     "dashboard.problems.system.self_check.check_system",
     "dashboard.problems.system.heartbeat.beat",
     "brokers.tasks.check",

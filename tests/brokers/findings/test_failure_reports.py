@@ -24,7 +24,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.store import save_snapshot
 from brokers.notifications.compose import create_due_notifications
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex, ObjectName
@@ -118,7 +118,7 @@ def test_growth_that_turns_into_failing_is_no_recovery_and_has_a_total(clock) ->
         clock.freeze(at_ms)
         load.burst_every_s = 300 if not any(second >= 300 for second, _ in load.log) else 1
         detect_problems(broker)
-        create_due_notifications(problems=record_new_and_resolved_problems(at_ms))
+        create_due_notifications(problems=track_problems(at_ms))
 
     make_webhook(fallback=True)
     load.handle, load.speed = handle, 999

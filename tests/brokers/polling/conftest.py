@@ -19,6 +19,7 @@ from brokers.registry import services, slots
 from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.polls import fetch_and_store
 
 Poll = Callable[[Broker], poll.PollOutcome]
 DETAILS: dict[Kind, type[msgspec.Struct]] = {
@@ -40,7 +41,7 @@ def tick() -> Poll:
         _make_all_tiers_due(broker)
         claimed = claims.claim_poll(broker.id, now_ms())
         assert claimed is not None
-        outcome = poll.poll_broker_and_log_errors(broker.id, claimed.token)
+        outcome = fetch_and_store(broker.id, claimed.token)
         detect_after_poll(broker.id, now_ms())
         return outcome
 

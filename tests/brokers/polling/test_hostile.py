@@ -37,6 +37,7 @@ from tests.support.simulated.misbehaving import (
     route_by_path,
 )
 from tests.support.warren.pages import read_html
+from tests.support.warren.polls import fetch_and_store
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 
@@ -88,7 +89,7 @@ def poll_once(row: Broker) -> poll.PollOutcome:
     PollState.objects.filter(broker=row).update(next_due_ms=0)
     claimed = claims.claim_poll(row.id, now_ms())
     assert claimed is not None
-    return poll.poll_broker_and_log_errors(row.id, claimed.token)
+    return fetch_and_store(row.id, claimed.token)
 
 
 @pytest.mark.slow

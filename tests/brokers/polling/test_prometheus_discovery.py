@@ -6,7 +6,7 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
-from brokers.polling import claims, poll
+from brokers.polling import claims
 from brokers.polling.models import PollState
 from brokers.polling.outcome import PollOutcome
 from brokers.polling.pacing import last_readings
@@ -15,6 +15,7 @@ from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker
 from tests.support.simulated.cluster import PLUGINS, SimulatedCluster, simulated_cluster
+from tests.support.warren.polls import fetch_and_store
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 ONE, TWO, THREE = "one@localhost", "two@localhost", "three@localhost"
@@ -119,7 +120,7 @@ def test_queue_list_is_reused_between_fetches(tick: Poll, monkeypatch: pytest.Mo
         PollState.objects.filter(broker=row).update(next_due_ms=0)
         claimed = claims.claim_poll(row.id, now_ms())
         assert claimed is not None
-        assert poll.poll_broker_and_log_errors(row.id, claimed.token) is PollOutcome.STORED
+        assert fetch_and_store(row.id, claimed.token) is PollOutcome.STORED
         assert not [path for path in cluster.nodes[ONE].asked[asked:] if path.startswith("/api/queues")]
         assert get_ready_counts(row) == {"near": 6, "far": 70, "all": 76}
 

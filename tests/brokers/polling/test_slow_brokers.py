@@ -33,6 +33,7 @@ from tests.support.simulated.misbehaving import (
     respond_with,
     route_by_path,
 )
+from tests.support.warren.polls import fetch_and_store
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -52,7 +53,7 @@ def poll_once(row: Broker) -> PollState:
     PollState.objects.filter(broker=row).update(next_due_ms=0)
     claimed = claims.claim_poll(row.id, now_ms())
     assert claimed is not None
-    poll.poll_broker_and_log_errors(row.id, claimed.token)
+    fetch_and_store(row.id, claimed.token)
     return PollState.objects.get(broker=row)
 
 

@@ -21,6 +21,7 @@ from tests.support.builders import make_broker
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.servers.prometheus_proxy import run_prometheus_proxy
 from tests.support.simulated.misbehaving import misbehaving_server, respond_with, route_by_path
+from tests.support.warren.polls import fetch_and_store
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -31,7 +32,7 @@ def poll_once(broker: Broker) -> PollState:
     PollState.objects.filter(broker_id=broker.id).update(next_due_ms=0)
     claimed = claims.claim_poll(broker.id, now_ms())
     assert claimed is not None
-    poll.poll_broker_and_log_errors(broker.id, claimed.token)
+    fetch_and_store(broker.id, claimed.token)
     return PollState.objects.get(broker=broker)
 
 

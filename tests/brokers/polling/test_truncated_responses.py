@@ -19,6 +19,7 @@ from tests.support.simulated.misbehaving import (
     respond_with,
     route_by_path,
 )
+from tests.support.warren.polls import fetch_and_store
 
 
 def cut_off(seconds: float) -> Behaviour:
@@ -50,7 +51,7 @@ def test_truncated_responses_trigger_backoff() -> None:
                 PollState.objects.filter(broker=row).update(next_due_ms=0)
                 claimed = claims.claim_poll(row.id, now_ms())
                 assert claimed is not None
-                assert poll.poll_broker_and_log_errors(row.id, claimed.token) is poll.PollOutcome.FAILED
+                assert fetch_and_store(row.id, claimed.token) is poll.PollOutcome.FAILED
             state = PollState.objects.get(broker=row)
             assert (state.error_kind, state.failures) == ("truncated", 4)
             assert RETRY_LONGEST_MS - 10_000 < state.next_due_ms - now_ms() <= RETRY_LONGEST_MS

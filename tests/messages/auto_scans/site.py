@@ -16,10 +16,10 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.claims import PollType, claim_poll
 from brokers.polling.definitions.refresh import refresh_definitions
 from brokers.polling.models import PollState
-from brokers.polling.poll import poll_broker_and_log_errors
 from tests.support.messages.dead_letters import register_test_broker, run_job_inline
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import scale_timeout, wait_until
+from tests.support.warren.polls import fetch_and_store
 
 
 def build_body(number: int) -> bytes:
@@ -28,7 +28,7 @@ def build_body(number: int) -> bytes:
 
 def poll_now(broker_id: int) -> None:
     for kind, run in (
-        (PollType.METRICS, poll_broker_and_log_errors),
+        (PollType.METRICS, fetch_and_store),
         (PollType.DEFINITIONS, refresh_definitions),
     ):
         PollState.objects.update(next_due_ms=0, definitions_due_ms=0)

@@ -10,7 +10,7 @@ from brokers.findings.codes import Code
 from brokers.findings.models import Occurrence
 from brokers.messages.followed.models import AutoScanRule
 from brokers.messages.models import Scan, ScanGroup
-from brokers.problems.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import track_problems
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows
@@ -102,7 +102,7 @@ def test_queue_page_counts_the_messages_that_an_old_peek_missed(site, problem_ur
 
 
 def test_ended_problem_links_to_its_dead_letters(site, problem_url, admin):
-    record_new_and_resolved_problems(now_ms())
+    track_problems(now_ms())
     Alert.objects.update(state=AlertPhase.ENDED, ended_ms=now_ms())
     Occurrence.objects.update(ended_ms=now_ms(), code=Code.FAILING)
     page = Page.open(admin, problem_url)

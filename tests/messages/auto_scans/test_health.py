@@ -10,9 +10,9 @@ from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.claims import PollType, claim_poll
-from brokers.polling.poll import poll_broker_and_log_errors
 from tests.messages.auto_scans.site import Site
 from tests.support.messages.dead_letters import run_job_inline
+from tests.support.warren.polls import fetch_and_store
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
@@ -29,7 +29,7 @@ def test_slow_scans_of_a_growing_queue_are_neither_failing_nor_stalled(any_broke
         while time.monotonic() < end:
             site.publish("work", 2)
             if claim := claim_poll(site.broker.pk, clock.now_ms(), PollType.METRICS):
-                poll_broker_and_log_errors(site.broker.pk, claim.token)
+                fetch_and_store(site.broker.pk, claim.token)
                 table = get_latest_snapshot(site.broker.pk).table(Kind.QUEUE)
                 seen.append([table.get_value(slot, name) for name in ("consumers", "failure_state", "consumer_state")])
             time.sleep(0.5)

@@ -2,6 +2,7 @@
 
 import threading
 
+from brokers.alerts.evaluation.evaluate import EVALUATION, evaluate_rules
 from brokers.core.clock import now_ms
 from brokers.detection.after_poll import detect_after_poll
 from brokers.findings.models import Occurrence, SystemProblem
@@ -11,7 +12,6 @@ from brokers.jobs.periodic.runner import is_task_due, run_task
 from brokers.jobs.periodic.watchdog import check_running_tasks
 from brokers.messages.followed.models import AutoScanQueue
 from brokers.metrics.series.metrics import Kind
-from brokers.metrics.series.signals import snapshot_stored
 from brokers.notifications.delivery import courier
 from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.registry.details import NodeDetail
@@ -122,5 +122,5 @@ class Scene:
 
 def _follow_poll(broker_id):
     with parts.store_part_results():
-        snapshot_stored.send(None, broker_id=broker_id, directory=None)
+        parts.run_part(EVALUATION, broker_id, lambda: evaluate_rules(broker_id), default=0)
         detect_after_poll(broker_id, now_ms())

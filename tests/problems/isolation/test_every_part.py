@@ -4,8 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from brokers.alerts.apps import RULE_PART
-from brokers.alerts.evaluation.evaluate import PREFETCH_PART
+from brokers.alerts.evaluation.evaluate import PREFETCH_PART, RULE_PART
 from brokers.core.severity import Severity
 from brokers.detection.detector import Result, Schedule
 from brokers.detection.expectations.review import EXPECTATIONS_PART

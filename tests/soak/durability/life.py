@@ -25,6 +25,7 @@ from brokers.polling.claims import claim_poll
 from brokers.polling.models import PollState
 from tests.soak.durability import figures
 from tests.soak.durability.ledger import send_to_parent
+from tests.support.warren.polls import fetch_and_store
 
 # Limits the simulated polls per worker, so that the database stays small enough to verify often.
 POLLS_A_LIFE = 25
@@ -159,7 +160,7 @@ class KillableWorker:
         if claimed is None:
             return
         with self._track_phase("poll"):
-            outcome = poll.poll_broker(self._real, claimed.token)
+            outcome = fetch_and_store(self._real, claimed.token)
         if outcome is poll.PollOutcome.STORED:
             send_to_parent(self._pipe, "polled", self._stored[-1])
 

@@ -11,13 +11,14 @@ from brokers.polling import claims, poll
 from brokers.polling.definitions import refresh as definitions
 from brokers.polling.models import PollState
 from tests.support.traffic.lag_judge import POLL_S
+from tests.support.warren.polls import fetch_and_store
 
 
 def run_poll_now(broker_id: int) -> poll.PollOutcome:
     """Poll a broker once, even if no poll is due."""
     PollState.objects.filter(broker_id=broker_id).update(next_due_ms=0)
     claimed = claims.claim_poll(broker_id, now_ms())
-    return poll.PollOutcome.LOST if claimed is None else poll.poll_broker_and_log_errors(broker_id, claimed.token)
+    return poll.PollOutcome.LOST if claimed is None else fetch_and_store(broker_id, claimed.token)
 
 
 def read_definitions(broker_id: int) -> None:
