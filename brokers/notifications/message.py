@@ -23,7 +23,7 @@ class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     ended_ms: int | None = None
     # What ended the problem, if it didn't recover.
     ending: str = ""
-    # Set if it differs from the message's. A notified alert keeps its severity when its rule is edited.
+    # Set if it differs from the message's. A notified alert keeps its severity when its rule's is lowered.
     severity: str = ""
     # The owner's name, and the queue's or the owner's runbook URL.
     team: str = ""

@@ -27,14 +27,14 @@ def send_resolved_notifications_on_delete(instance: Rule | Broker, **_: Any) -> 
     from brokers.notifications.routing.resolutions import build_resolution  # noqa: PLC0415
     from brokers.notifications.text import layout  # noqa: PLC0415
 
-    now, reason = clock.now_ms(), "rule" if isinstance(instance, Rule) else "broker"
-    notified = get_open_recipients().filter(Q(alert__rule=instance) if reason == "rule" else Q(broker=instance))
+    now, reason = clock.now_ms(), "deleted" if isinstance(instance, Rule) else "broker"
+    notified = get_open_recipients().filter(Q(alert__rule=instance) if reason == "deleted" else Q(broker=instance))
     groups = defaultdict(list)
     for row in notified.exclude(sent_ms=None).order_by("pk").prefetch_related("broker"):
         groups[row.channel_id, row.group].append(row)
     is_idle = leases.build_available_lease_filter(now, LEASE_MS)
     for (channel_id, group), rows in groups.items():
-        alerts = layout.load_alerts([row.alert_id for row in rows if row.alert_id])
+        alerts = layout.load_alerts(rows)
         for alert in alerts:
             if alert.state in OPEN:
                 alert.ended_ms, alert.ended_by = now, reason

@@ -130,26 +130,29 @@ def test_resolved_alert_is_reported_while_others_still_fire() -> None:
     assert Notification.objects.latest("pk").message["incidents"] == second.message["incidents"]
 
 
-def test_resolved_notification_keeps_the_original_severity() -> None:
+@pytest.mark.parametrize(
+    ("before", "after", "sent"),
+    [
+        ("warning", "critical", ["Warning", "Critical", "Resolved"]),
+        ("critical", "warning", ["Critical", "Resolved"]),
+    ],
+)
+def test_only_a_rise_in_severity_is_sent(before, after, sent) -> None:
     """Alertmanager identifies an alert by its labels, so a different severity would never resolve it."""
     make_webhook(fallback=True)
-    rule, shop = make_rule(), make_broker("shop")
-    before = make_alerts(rule, shop, "a")
+    rule = make_rule(severity=before)
+    alerts = make_alerts(rule, make_broker("shop"), "a")
     create_due_notifications(NOW + MINUTE)
-    rule.severity = "critical"
+    rule.severity = after
     save_rule(rule, "anna")
-    after = make_alerts(rule, shop, "b", fired_ms=NOW + 2 * MINUTE)
-    create_due_notifications(NOW + 10 * MINUTE)
-    end_alerts(*before, *after, at_ms=NOW + 11 * MINUTE)
+    for minutes in (2, 3):
+        create_due_notifications(NOW + minutes * MINUTE)
+    end_alerts(*alerts, at_ms=NOW + 11 * MINUTE)
     create_due_notifications(NOW + 20 * MINUTE)
-    labels = [
-        {
-            (one["labels"]["object"], one["labels"]["severity"])
-            for one in build_alerts(deserialize_notification(row.message), NOW)
-        }
-        for row in Notification.objects.order_by("pk")
-    ]
-    assert labels == [{("a", "warning")}, {("b", "critical")}, {("a", "warning"), ("b", "critical")}]
+    messages = [deserialize_notification(row.message) for row in Notification.objects.order_by("pk")]
+    assert [message.title.partition(":")[0] for message in messages] == sent
+    assert [build_alerts(message, NOW)[0]["labels"]["severity"] for message in messages[-2:]] == ["critical"] * 2
+    assert len({message.incidents for message in messages[:-1]}) == len(sent) - 1
 
 
 def test_alert_resolved_before_notification_sends_nothing() -> None:
@@ -231,7 +234,7 @@ def test_deleting_a_rule_sends_a_resolved_notification() -> None:
     rule.delete()
     shop.delete()
     assert [one.message["lines"][0] for one in Notification.objects.filter(kind="resolved")] == [
-        "a on shop: no longer covered by the rule",
+        "a on shop: the rule was deleted",
         "c on shop: the broker is no longer monitored",
     ]
 

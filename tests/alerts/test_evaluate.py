@@ -9,6 +9,7 @@ from brokers.alerts.models import Alert, AlertPhase, Rule, Silence, Watch
 from brokers.alerts.rules import rule_storage
 from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.rules.selection import RuleMatchCache, RuleScope, find_matching_object_ids
+from brokers.alerts.text.words import get_ending
 from brokers.alerts.values.current_values import refresh_alert_values
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
@@ -22,6 +23,7 @@ from tests.alerts.rule_states import list_rule_states
 from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.django_db
+BOTH = ["orders", "mails"]
 
 
 def test_evaluation_records_each_state_change() -> None:
@@ -134,21 +136,46 @@ def test_alert_resolves_if_its_queue_was_deleted_during_downtime() -> None:
     assert Alert.objects.get().ended_by == "gone"
 
 
-def test_changing_a_rules_threshold_resolves_its_current_alerts() -> None:
+@pytest.mark.parametrize(
+    ("edit", "endings"),
+    [
+        ({"above": 150}, {}),
+        ({"for_ms": 3_600_000}, {}),
+        ({"measure": "total"}, {}),
+        ({"above": 300}, {"mails": "The rule was changed or disabled."}),
+        ({"selection": NameSelection(exclude=("mails",))}, {"mails": "No longer covered by the rule."}),
+        ({"measure": "failure_ratio", "above": 0.5}, dict.fromkeys(BOTH, "No longer covered by the rule.")),
+        ({"broker": "another"}, dict.fromkeys(BOTH, "No longer covered by the rule.")),
+        ({"enabled": False}, dict.fromkeys(BOTH, "The rule was changed or disabled.")),
+    ],
+)
+def test_edit_ends_only_the_alerts_that_no_longer_apply(edit, endings) -> None:
+    broker = make_broker()
+    declare(broker, BOTH)
+    rule = make_rule(above=100)
+    poll(broker, 0, ready=[600, 200], unacked=[0, 0])
+    evaluate_rules(broker.id)
+    for name, value in edit.items():
+        setattr(rule, name, value)
+    rule_storage.save_rule(rule, "ada")
+    for place in range(1, 30):
+        poll(broker, place, ready=[600, 200], unacked=[0, 0])
+        evaluate_rules(broker.id)
+    alerts = [(one.object, one.began_ms, one.state, get_ending(one)) for one in Alert.objects.order_by("pk")]
+    assert alerts == [(name, START, "ended" if name in endings else "firing", endings.get(name, "")) for name in BOTH]
+
+
+def test_rule_that_is_disabled_and_enabled_between_polls_fires_again() -> None:
     broker = make_broker()
     declare(broker, ["orders"])
     rule = make_rule(above=100)
     poll(broker, 0, ready=[200])
     evaluate_rules(broker.id)
-    rule.above = 150
-    rule_storage.save_rule(rule, "ada")
-    assert Alert.objects.get().ended_by == "changed"
+    for rule.enabled in (False, True):
+        rule_storage.save_rule(rule, "ada")
     poll(broker, 1, ready=[200])
     evaluate_rules(broker.id)
     assert list(Alert.objects.order_by("id").values_list("state", flat=True)) == ["ended", "firing"]
-    rule.note = "Call Ada."
-    rule_storage.save_rule(rule, "ada")
-    assert Alert.objects.filter(state="firing").exists()
 
 
 def test_changing_a_rules_severity_updates_its_alerts() -> None:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+import numpy as np
 from django.db import transaction
 from django.db.models import F
 
@@ -14,6 +15,7 @@ from brokers.alerts.evaluation.aggregation import Aggregator, drop_inconclusive_
 from brokers.alerts.evaluation.state_machine import (
     ActiveAlerts,
     AlertTransitions,
+    Missing,
     advance_alert_states,
     create_empty_state,
 )
@@ -96,6 +98,7 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     # If this fails, each rule reads its own metric.
     objects_seen = run_part(PREFETCH_PART, broker_id, partial(_prefetch_metrics, rules, reader, objects), default=0)
     remembered = record.load_evaluation_state(watch)
+    edited = _carry_over_edited_rules(broker_id, rules, remembered)
     ids = {str(one.row.pk) for one in enabled}
     known_ms = {key: at_ms for key, at_ms in watch.known_ms.items() if key in ids}
     after = {key: active for key, active in remembered.items() if silent or key[0] in errors}
@@ -123,10 +126,21 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
             took_ms=(time.perf_counter() - began) * 1000,
             objects_seen=objects_seen,
         )
-        written = record.save_alert_changes(broker, objects, changes, endings) if claimed else 0
+        written = record.save_alert_changes(broker, objects, changes, endings, edited) if claimed else 0
     if not silent:
         record.save_rule_errors(rules, errors)
     return written
+
+
+def _carry_over_edited_rules(
+    broker_id: int, rules: Sequence[CompiledRule], states: dict[tuple[int, int], ActiveAlerts]
+) -> set[int]:
+    """Move the state of each edited rule to its new revision, and return the IDs of those rules."""
+    earlier = {key[0]: key for key in states}
+    edited = [rule for rule in rules if earlier.get(rule.id, rule.key) != rule.key]
+    for rule in edited:
+        states[rule.key] = record.carry_over_state(broker_id, rule.id, states.pop(earlier[rule.id]))
+    return {rule.id for rule in edited}
 
 
 def _compile_rules(enabled: Sequence[EnabledRule], broker: Broker) -> tuple[list[CompiledRule], dict[int, str]]:
@@ -167,7 +181,12 @@ def _evaluate_rule(
     if rule.condition.sum and rule.scope.kind is Kind.QUEUE and selections.has_down_queue(slots, objects):
         moments = drop_inconclusive_sums(rule, moments)
     removed = selections.get_removed_objects(rule.scope.kind, objects)
-    gone = add_out_of_scope_objects(removed, before.slots, moments.slots)
+    # After a change of metric, an object that doesn't have the new one would never recover.
+    unconfirmed = before.slots[np.isnan(before.peak) & (before.missing == Missing.NO)]
+    watched = moments.slots
+    if len(unconfirmed):
+        watched = watched[~(np.isin(watched, unconfirmed) & np.isnan(moments.values).all(axis=1))]
+    gone = add_out_of_scope_objects(removed, before.slots, watched)
     absent, last_matches = _absences[reader.broker_id].find_absences(rule, slots, objects, before.last_matches)
     active, changes = evaluate_samples(rule, moments, before, gone, absent)
     if last_matches != active.last_matches:

@@ -25,10 +25,10 @@ class _StoredState(msgspec.Struct, array_like=True):
     last_matches: dict[str, int]
 
 
-# Keyed by rule ID and revision, so editing a rule resets its state.
+# Keyed by rule ID and revision.
 Memory = Mapping[tuple[int, int], ActiveAlerts]
 # In the order of the fields of `_StoredState`.
-_COLUMNS = "slots", "stages", "lasted_ms", "known_ms", "peak", "value", "missing"
+COLUMNS = "slots", "stages", "lasted_ms", "known_ms", "peak", "value", "missing"
 
 
 def encode_evaluation_state(memory: Memory) -> bytes:
@@ -36,7 +36,7 @@ def encode_evaluation_state(memory: Memory) -> bytes:
 
 
 def _encode_rule_state(key: tuple[int, int], active: ActiveAlerts) -> _StoredState:
-    arrays = *(getattr(active, name) for name in _COLUMNS), active.gaps.slots, active.gaps.lasted_ms
+    arrays = *(getattr(active, name) for name in COLUMNS), active.gaps.slots, active.gaps.lasted_ms
     columns: list[Any] = [array.tobytes() for array in arrays]
     columns.append(active.last_matches)
     return _StoredState(*key, active.at_ms, *columns)

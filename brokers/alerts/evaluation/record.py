@@ -1,7 +1,8 @@
 """Saves evaluation results as alerts and their state changes."""
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import replace
 
 import msgspec
 import numpy as np
@@ -60,16 +61,29 @@ def _rebuild_state_from_alerts(watch: Watch) -> dict[tuple[int, int], ActiveAler
     }
 
 
+def carry_over_state(broker_id: int, rule_id: int, active: ActiveAlerts) -> ActiveAlerts:
+    """Return the state of a rule's earlier revision, without the alerts and the peaks that the edit discarded."""
+    peaks = dict(Alert.objects.filter(broker=broker_id, rule=rule_id, state__in=OPEN).values_list("slot", "peak"))
+    has_peak = np.isin(active.slots, [slot for slot, peak in peaks.items() if peak is not None])
+    active = replace(active, peak=np.where(has_peak, active.peak, np.nan))
+    is_open = np.isin(active.slots, list(peaks))
+    return replace(active, **{name: getattr(active, name)[is_open] for name in memory.COLUMNS})
+
+
 def save_alert_changes(
     broker: Broker,
     directory: ObjectIndex,
     by_rule: Sequence[tuple[CompiledRule, AlertTransitions]],
     endings: Mapping[int, str],
+    edited: Container[int],
 ) -> int:
-    """Save state changes in time order and return their number. Must be called in a transaction."""
+    """Save state changes in time order and return their number. Must be called in a transaction.
+
+    `edited` has the IDs of the rules that were evaluated for the first time after an edit.
+    """
     if not by_rule:
         return 0
-    # Editing a rule resolves its alerts, so results from an older revision are discarded.
+    # The results of a rule that was edited meanwhile are discarded.
     stands = Rule.objects.filter(id__in={rule.id for rule, _ in by_rule}, enabled=True)
     severities = {
         (rule_id, revision): severity
@@ -101,6 +115,9 @@ def save_alert_changes(
             if after == Stage.RECOVERING:
                 over_ms[rule.id, slot] = moment.at_ms
             ended_by = _get_reason_alert_ended(directory, rule, alert, value, is_gone=gone)
+            # It is the condition that has changed, and not the value.
+            is_redefined = rule.id in edited and before == Stage.FIRING
+            alert.ended_by = CHANGED if is_redefined else alert.ended_by
             since_ms = over_ms.get((rule.id, slot)) if before == Stage.RECOVERING else None
             fired += [alert] if after == Stage.FIRING and alert.fired_ms is None else []
             _update_alert_state(alert, after, moment.at_ms, value, peak, ended_by=ended_by, over_ms=since_ms)
@@ -209,11 +226,12 @@ def _update_alert_state(
     alert.state = _STATES[Stage(after)]
     alert.value = to_storable_float(value) if to_storable_float(value) is not None else alert.value
     alert.peak = to_storable_float(peak)
-    if after == Stage.FIRING and alert.fired_ms is None:
-        alert.fired_ms = at_ms
+    if after == Stage.FIRING:
+        alert.fired_ms = alert.fired_ms or at_ms
+        alert.ended_by = ""
     if after == Stage.INACTIVE:
         alert.ended_ms = at_ms if ended_by or over_ms is None else over_ms
-        alert.ended_by = ended_by
+        alert.ended_by = ended_by or alert.ended_by
 
 
 def _iter_state_changes(changes: AlertTransitions) -> Iterable[tuple[int, int, int, float, float, bool, int]]:

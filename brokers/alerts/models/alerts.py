@@ -48,7 +48,8 @@ class Alert(models.Model):
     peak = models.FloatField(null=True)
     # `gone` or `no_data` if that is why the condition last held, instead of a value. See `OnMissing`.
     missing = models.CharField(max_length=10, blank=True, default="", db_default="")
-    # Why the alert ended, if not by recovering: `gone`, `no_data`, `rule`, `changed` or `broker`.
+    # Why the alert ended, if not by recovering: `gone`, `no_data`, `rule`, `changed`, `deleted` or `broker`.
+    # While it is recovering, this is the reason that it will have.
     ended_by = models.CharField(max_length=10, blank=True, default="")
     # What happened to the object, if the alert ended because of a deletion or a purge.
     ending = models.TextField(blank=True, default="", db_default="")

@@ -130,7 +130,7 @@ class Recipient(models.Model):
     name = models.TextField(blank=True, default="")
     # The channel is notified only if nobody acknowledges the problem.
     escalation = models.BooleanField(default=False)
-    # These five don't change once sent, because receivers identify an alert by its title and severity.
+    # Receivers identify an alert by its title and severity, so these five change only with a new notification.
     title = models.TextField()
     severity = models.CharField(max_length=10, choices=ALERT_SEVERITIES)
     level = models.PositiveSmallIntegerField(default=0)
@@ -180,6 +180,11 @@ class Recipient(models.Model):
     @property
     def evidence_id(self) -> int | str:
         return self.alert_id or self.problem_key
+
+    @property
+    def has_worsened(self) -> bool:
+        """Whether the problem has become more severe, or has happened again, since the last notification."""
+        return self.sent_ms is not None and self.due_ms is not None and self.began_ms > self.sent_ms
 
     @property
     def failure_group_id(self) -> int:

@@ -83,7 +83,7 @@ class Rule(SelectsNames):
     # Created by an operator. Operators can edit only these rules, and `rules apply --prune` keeps them.
     self_service = models.BooleanField(default=False, db_default=False)
     enabled = models.BooleanField(default=True)
-    # Incremented when the scope or condition changes, which resolves the rule's open alerts.
+    # Incremented when the scope or condition changes.
     revision = models.PositiveIntegerField(default=1)
     # The error from the last evaluation, if any.
     error = models.TextField(blank=True, default="")

@@ -26,10 +26,7 @@ class CompiledRule:
 
     @property
     def key(self) -> tuple[int, int]:
-        """The rule's ID and revision, under which its evaluation state is stored.
-
-        Editing the rule changes the revision, and so resets the state.
-        """
+        """The rule's ID and revision, under which its evaluation state is stored."""
         return self.id, self.revision
 
 

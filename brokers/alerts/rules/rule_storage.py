@@ -1,11 +1,12 @@
-"""Saves and deletes rules. Changing a rule's scope or condition resolves its open alerts."""
+"""Saves and deletes rules. An edit ends only the alerts that the rule can no longer have."""
 
 from django.db import transaction
-from django.db.models import F
+from django.db.models import F, Q, QuerySet
 
-from brokers.alerts.evaluation.record import BY_RULE, CHANGED
-from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Silence, Watch
+from brokers.alerts.evaluation.record import BY_RULE, CHANGED, GONE, NO_DATA
+from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, OnMissing, Rule, Silence, Watch
 from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.selection import RULE_SLOT
 from brokers.core import clock
 from brokers.core.units.patterns import escape_glob
 from brokers.registry.models import Broker
@@ -15,24 +16,42 @@ from brokers.registry.slots import BATCH
 _ROUTING = {"notify", "notify_owners", "escalate_to", "escalate_after_ms", "mute_recurring", "labels"}
 _WORDS = _ROUTING | {"id", "name", "severity", "note", "self_service", "revision", "error", "changed_ms", "changed_by"}
 _FIELDS = tuple(field.attname for field in Rule._meta.concrete_fields if field.attname not in _WORDS)  # noqa: SLF001
+# If one of these changes, earlier values can't be compared with new ones.
+_UNITS = {"measure", "usual", "predict_ms", "window_ms"}
 
 
 @transaction.atomic
 def save_rule(rule: Rule, by_whom: str) -> Rule:
-    """Save a rule. If its scope or condition changed, resolve its open alerts."""
+    """Save a rule. The next evaluation decides which of its open alerts still meet the condition."""
     rule.changed_ms, rule.changed_by = clock.now_ms(), by_whom
-    before = Rule.objects.select_for_update().filter(pk=rule.pk).first() if rule.pk else None
-    if before is not None and any(
-        _get_field_for_comparison(before, name) != _get_field_for_comparison(rule, name) for name in _FIELDS
-    ):
-        _end_alerts(before, CHANGED)
-        rule.revision = before.revision + 1
+    before = Rule.objects.select_for_update().filter(pk=rule.pk).first() or rule
+    edited = {name for name in _FIELDS if _get_comparable(before, name) != _get_comparable(rule, name)}
+    rule.revision = before.revision + bool(edited)
+    if edited:
         rule.error = ""
     rule.save()
-    # Notified alerts keep their severity, because it is part of their identity in Alertmanager.
-    untold = Alert.objects.filter(rule=rule, state__in=OPEN).exclude(recipients__sent_ms__gt=0)
-    untold.exclude(severity=rule.severity).update(severity=rule.severity)
+    alerts = Alert.objects.filter(rule=rule, state__in=OPEN)
+    if edited:
+        _end_alerts(alerts.filter(_match_impossible_alerts(rule, edited)), CHANGED)
+        _end_alerts_on_other_brokers(rule)
+    if edited & _UNITS or (before.below is None) != (rule.below is None):
+        alerts.update(value=None, peak=None)
+    alerts.exclude(severity=rule.severity).update(severity=rule.severity)
     return rule
+
+
+def _match_impossible_alerts(rule: Rule, edited: set[str]) -> Q:
+    """Match the alerts that no evaluation of the edited rule would end or confirm."""
+    if edited & {"enabled", "kind", "sum"}:
+        return Q()
+    impossible = Q(pk__in=[])
+    if "vhost" in edited:
+        impossible |= Q(slot=RULE_SLOT)
+    if rule.on_missing != OnMissing.FIRE:
+        impossible |= Q(missing=NO_DATA)
+    if rule.on_missing not in {OnMissing.FIRE, OnMissing.FIRE_IF_GONE}:
+        impossible |= Q(missing=GONE)
+    return impossible
 
 
 @transaction.atomic
@@ -42,39 +61,37 @@ def delete_rule(rule: Rule) -> None:
     rule.delete()
 
 
-def _get_field_for_comparison(rule: Rule, name: str) -> object:
+def _get_comparable(rule: Rule, name: str) -> object:
     value = getattr(rule, name)
     return sorted(value) if isinstance(value, list) else value
 
 
 @transaction.atomic
 def rename_broker_in_rules_and_silences(broker: Broker, before: str) -> None:
-    """Replace a broker's old name (`before`) with its new name in rules and silences.
-
-    If a rule's broker pattern no longer matches the broker, the rule's open alerts on that broker are resolved.
-    """
+    """Replace a broker's old name (`before`) in rules, and end the alerts of those that no longer match it."""
     Silence.objects.filter(broker=escape_glob(before)).update(broker=escape_glob(broker.name))
     Rule.objects.filter(broker=escape_glob(before)).update(
         broker=escape_glob(broker.name), changed_ms=clock.now_ms(), changed_by=""
     )
     for rule in Rule.objects.filter(alerts__broker=broker, alerts__state__in=OPEN).distinct():
-        if not compile_rule(rule).scope.matches_broker(broker.name):
-            _end_alerts(rule, BY_RULE, broker)
+        _end_alerts_on_other_brokers(rule)
 
 
-def _end_alerts(rule: Rule, ended_by: str, broker: Broker | None = None) -> None:
+def _end_alerts_on_other_brokers(rule: Rule) -> None:
+    scope = compile_rule(rule).scope
+    others = [broker for broker in Broker.objects.all() if not scope.matches_broker(broker.name)]
+    _end_alerts(Alert.objects.filter(rule=rule, state__in=OPEN, broker__in=others), BY_RULE)
+
+
+def _end_alerts(alerts: QuerySet[Alert], ended_by: str) -> None:
     _invalidate_running_evaluations()
-    moment = clock.now_ms()
-    rows = Alert.objects.filter(rule=rule, state__in=OPEN, **({"broker": broker} if broker else {}))
-    alerts = list(rows)
-    Change.objects.bulk_create(
-        [
-            Change(alert=alert, at_ms=moment, before=alert.state, after=AlertPhase.ENDED, value=alert.value)
-            for alert in alerts
-        ],
-        batch_size=BATCH,
-    )
-    rows.update(state=AlertPhase.ENDED, ended_ms=moment, ended_by=ended_by)
+    now_ms = clock.now_ms()
+    changes = [
+        Change(alert=alert, at_ms=now_ms, before=alert.state, after=AlertPhase.ENDED, value=alert.value)
+        for alert in alerts
+    ]
+    Change.objects.bulk_create(changes, batch_size=BATCH)
+    alerts.update(state=AlertPhase.ENDED, ended_ms=now_ms, ended_by=ended_by)
 
 
 def _invalidate_running_evaluations() -> None:

@@ -185,7 +185,7 @@ def describe_resolved_alert(alert: Alert) -> str:
 
 def get_ending(alert: Alert) -> str:
     """Return a sentence about what ended an alert, or "" if the alert is open or has recovered."""
-    reason = _describe_end(alert)
+    reason = _describe_end(alert) if alert.ended_ms else ""
     return alert.ending or (f"{reason.capitalize()}." if reason else "")
 
 
@@ -201,6 +201,7 @@ ENDS = {
     "no_data": "its metric has no data anymore",
     "rule": "no longer covered by the rule",
     "changed": "the rule was changed or disabled",
+    "deleted": "the rule was deleted",
     "broker": "the broker is no longer monitored",
 }
 

@@ -102,7 +102,7 @@ class FiringNotifier:
             return []
         is_escalation = due[0].row.escalation
         is_too_soon = sent_ms is not None and self._now_ms - sent_ms < self._get_batch_interval_ms(due, entries)
-        must_wait = is_too_soon and not is_escalation
+        must_wait = is_too_soon and not is_escalation and not any(row.alert_id and row.has_worsened for row, _ in due)
         ready = self._apply_holds(due, must_wait=must_wait)
         if not ready or self._is_growing(ready):
             return []

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from brokers.alerts.causes import QUEUE_SLACK_MS
 from brokers.alerts.models import Hold, Recipient
-from brokers.core.severity import Severity
+from brokers.core.severity import RANKS, Severity
 from brokers.notifications.routing.audience import Audience
 from brokers.notifications.routing.evidence import Evidence
 from brokers.problems.broker_problems import BrokerProblems
@@ -229,6 +229,9 @@ class RecipientList:
         if (row.failure_group_id or row.is_event) and row.began_ms < evidence.began_ms:
             # It has happened again before its resolution was sent.
             self.update(row, began_ms=evidence.began_ms, due_ms=self._now_ms)
+        elif evidence.alert and RANKS[evidence.severity] < RANKS[row.severity]:
+            # Its rule was made more severe.
+            self.update(row, severity=evidence.severity, began_ms=self._now_ms, due_ms=self._now_ms)
         elif has_returned and row.hold == Hold.SUPERSEDED and evidence.severity == Severity.CRITICAL:
             # It was never resolved, but pages and escalates like a new problem.
             self.update(row, began_ms=self._now_ms, due_ms=self._now_ms + delay_ms)

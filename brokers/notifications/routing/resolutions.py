@@ -78,7 +78,7 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
     if not rows:
         return 0
     still += waiting
-    alerts = layout.load_alerts([row.alert_id for row in rows if row.alert_id])
+    alerts = layout.load_alerts(rows)
     message = build_resolution(rows, alerts, still, now_ms)
     rule = alerts[0].rule if alerts else None
     return enqueue_resolved_notification(message, rows, broker_id=rows[0].broker_id, rule=rule)

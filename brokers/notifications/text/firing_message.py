@@ -109,7 +109,7 @@ class FiringMessageBuilder:
         rows = [entry.row for entry in entries]
         detected = [entry for entry in entries if not entry.evidence.alert]
         parts = [self._describe_problems(detected)] if detected else []
-        alerts = layout.load_alerts([row.alert_id for row in rows if row.alert_id])
+        alerts = layout.load_alerts(rows)
         parts += [describe_firing_alerts(own, self._now_ms) for own in layout.split_by_rule(alerts)]
         subjects = layout.join_subjects(parts, rows)
         path = get_problem_url(entries[0].evidence.problem.fault) if len(subjects.queues) == 1 else subjects.path
@@ -212,18 +212,18 @@ class FiringMessageBuilder:
 
 def _has_news(row: Recipient, now_ms: int) -> bool:
     """Return whether the channel hasn't been told about the problem, or the loss, event or failure has recurred."""
-    can_recur = row.is_loss or row.is_event or bool(row.failure_group_id) or _is_critical_again(row)
+    can_recur = row.is_loss or row.is_event or bool(row.failure_group_id) or _is_worse(row)
     return row.sent_ms is None or (can_recur and row.due_ms is not None and row.due_ms <= now_ms)
 
 
-def _is_critical_again(row: Recipient) -> bool:
-    return row.severity == Severity.CRITICAL and row.due_ms is not None and row.began_ms > (row.sent_ms or 0)
+def _is_worse(row: Recipient) -> bool:
+    return row.has_worsened and (row.alert_id is not None or row.severity == Severity.CRITICAL)
 
 
 def _get_prefix(entries: Sequence[Entry], severity: str) -> str:
     if entries[0].row.escalation:
         return "Escalated"
-    if all(row.sent_ms is not None and not (row.is_event or _is_critical_again(row)) for row, _ in entries):
+    if all(row.sent_ms is not None and not (row.is_event or _is_worse(row)) for row, _ in entries):
         return "Still firing"
     return ALERT_SEVERITIES[severity]
 

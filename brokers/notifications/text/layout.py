@@ -47,15 +47,20 @@ class Subjects:
         return f"{count:,} {kind if count == 1 else _PLURALS.get(kind, 'problems')}"
 
 
-def load_alerts(ids: Sequence[int]) -> list[Alert]:
-    """Load alerts of one broker. They share their broker and rule instances, which avoids a query per alert."""
-    alerts = sorted(Alert.objects.in_bulk(set(ids)).values(), key=lambda alert: alert.pk)
-    if ids and not alerts:
+def load_alerts(rows: Sequence[Recipient]) -> list[Alert]:
+    """Load the alerts of one broker's rows, with the severity that their channel knows.
+
+    They share their broker and rule instances, which avoids a query per alert.
+    """
+    severities = {row.alert_id: row.severity for row in rows if row.alert_id}
+    alerts = sorted(Alert.objects.in_bulk(severities).values(), key=lambda alert: alert.pk)
+    if severities and not alerts:
         raise Alert.DoesNotExist
     for own in split_by_rule(alerts):
         for alert in own:
             alert.rule = own[0].rule
             alert.broker = alerts[0].broker
+            alert.severity = severities[alert.pk]
     return alerts
 
 
