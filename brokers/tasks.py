@@ -3,9 +3,11 @@
 from collections.abc import Sequence
 from functools import partial
 
+from django.db.models import Q
+
 from brokers.alerts.evaluation.evaluate import EVALUATION, evaluate_rules
 from brokers.core import clock
-from brokers.core.batch_delete import delete_in_batches
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.core.clock import DAY_MS
 from brokers.core.versions import check_caches_once
 from brokers.detection.after_poll import detect_after_poll
@@ -27,7 +29,7 @@ from brokers.problems.broker_problems import BrokerProblems
 from brokers.problems.tracking import track_problems
 from brokers.registry.models import Broker
 
-KEEP_RESOLVED_MS = 30 * DAY_MS
+KEEP_RECOMMENDATIONS_MS = 30 * DAY_MS
 _LIMITS_S = {Schedule.URGENT: 180, Schedule.ROUTINE: 900}
 # The notifications of a finding that is this recent may still be unsent.
 _NEW_MS = 90_000
@@ -36,13 +38,16 @@ _NEW_MS = 90_000
 def poll(broker_id: int, token: str) -> str:
     """Take a claimed broker from its metrics to its notifications. Live pages have the data once it is stored."""
     attempt = Poll(broker_id, token)
-    with check_caches_once(), attempt.record_errors():
-        responses = attempt.fetch()
-        attempt.store(responses)
-    if attempt.outcome is PollOutcome.STORED:
-        # If the last evaluation is still running, the next one catches up on this snapshot.
-        evaluate = partial(evaluate_rules, broker_id, get_label_cache(broker_id).directory)
-        run_part(EVALUATION, broker_id, evaluate, default=0, threads=1)
+    with check_caches_once():
+        with attempt.record_errors():
+            responses = attempt.fetch()
+            attempt.store(responses)
+        is_stored = attempt.outcome is PollOutcome.STORED
+        if is_stored:
+            # If the last evaluation is still running, the next one catches up on this snapshot.
+            evaluate = partial(evaluate_rules, broker_id, get_label_cache(broker_id).directory)
+            run_part(EVALUATION, broker_id, evaluate, default=0, threads=1)
+    if is_stored:
         has_news = detect_after_poll(broker_id, clock.now_ms(), may_rest=True)
     else:
         has_news = PollState.objects.filter(broker_id=broker_id, failures=UNREACHABLE_FAILURES).exists()
@@ -66,7 +71,7 @@ def track_and_notify() -> None:
 
 
 def notify(problems: Sequence[BrokerProblems]) -> None:
-    if create_due_notifications(problems=problems):
+    if create_due_notifications(problems, clock.now_ms()):
         run_task(DELIVER)
 
 
@@ -97,7 +102,8 @@ def _must_notify_now(finding: Finding) -> bool:
 
 
 def delete_resolved() -> int:
-    """Delete the records of problems that were resolved long ago."""
-    return delete_in_batches(
-        Occurrence.objects.filter(broker__in=Broker.objects.all(), ended_ms__lt=clock.now_ms() - KEEP_RESOLVED_MS)
-    )
+    """Delete the records of problems and recommendations that ended long ago."""
+    now_ms = clock.now_ms()
+    rows = Occurrence.objects.filter(Q(broker=None) | Q(broker__in=Broker.objects.all()))
+    recommendations = rows.filter(needs_action=False, ended_ms__lt=now_ms - KEEP_RECOMMENDATIONS_MS)
+    return delete_in_batches(recommendations) + delete_in_batches(rows.filter(ended_ms__lt=now_ms - KEEPS_MS))

@@ -46,8 +46,6 @@ class DashboardConfig(AppConfig):
         for name, module in _FAILURE_SIGNALS.items():
             signal = getattr(importlib.import_module(module), name)
             signal.connect(partial(_receive_failure_signal, name), weak=False, dispatch_uid="failures")
-        # This module defines a model outside its app's models module.
-        importlib.import_module("brokers.access.accepted_risks")
         register = importlib.import_module("brokers.jobs.kinds").register_job_kind
         for kind, module in _JOB_MODULES.items():
             register(kind, partial(_run_job, module))

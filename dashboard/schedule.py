@@ -227,7 +227,7 @@ TASKS = (
         interval_s=1800,
     ),
     _cleanup(
-        label="System problem cleanup",
+        label="Backup result cleanup",
         run="dashboard.problems.system.self_check.delete_old_records",
     ),
     _cleanup(

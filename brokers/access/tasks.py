@@ -4,7 +4,6 @@ from typing import Final
 
 from django.db.models import Q
 
-from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.models import AccessChange, AccessSeen, Plan
 from brokers.core import clock
 from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
@@ -25,7 +24,6 @@ def tidy() -> int:
     # The plan of a trial ages only once it is applied.
     old &= Q(trial=None) | Q(applied_ms__lt=now - KEEPS_MS)
     count = delete_in_batches(Plan.objects.filter(old, claimed_until_ms__lte=now), _PLANS_AT_ONCE)
-    count += delete_in_batches(AcceptedRisk.objects.filter(until__lte=clock.now()))
     for broker_id in AccessSeen.objects.values_list("broker_id", flat=True):
         count += _prune_history(broker_id, now - KEEPS_MS)
     return count

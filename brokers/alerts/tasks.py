@@ -1,10 +1,11 @@
 """Celery tasks that evaluate alert rules for unresponsive brokers and delete old alerts."""
 
 from brokers.alerts.evaluation.evaluate import evaluate_rules
-from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient, Silence
+from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient
 from brokers.core import clock
 from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.core.clock import DAY_MS
+from brokers.findings.expected.models import Silence
 
 # Alerts that never fired are kept only briefly.
 KEEPS_PENDING_MS = 2 * DAY_MS
@@ -20,9 +21,7 @@ def tidy() -> int:
     now = clock.now_ms()
     ended = Alert.objects.filter(state=AlertPhase.ENDED, ended_ms__lt=now - KEEPS_MS)
     never_fired = Alert.objects.exclude(state__in=OPEN).filter(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS)
-    # A weekly silence in an old backup has an old period until it is renewed.
-    # `renews_ms=None` would use the wrong index.
-    silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS).exclude(renews_ms__gte=0)
+    silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS)
     return (
         delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
         + delete_in_batches(ended)

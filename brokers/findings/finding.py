@@ -44,8 +44,14 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     links: tuple[tuple[str, str], ...] = ()
     # A shell command that fixes the fault.
     command: str = ""
+    # For a system problem: the name of the affected part, and an error that only administrators may see.
+    label: str = ""
+    error: str = ""
     # When the fault began, if the detector knows.
     since_ms: int | None = None
+    # When a queue entered its consumer state, which is confirmed later. With `began_before`, it did so even earlier.
+    onset_ms: int | None = None
+    began_before: bool = False
     # The number of messages that are affected.
     messages: int | None = None
     # How bad the fault is. Higher is worse, and the value is steady while the fault is: a rate, not a running total.

@@ -20,6 +20,10 @@ class Source(models.TextChoices):
     FAILURES = "failures", "Failure groups"
 
 
+# The source of a fault of Warren itself.
+SYSTEM = "system"
+
+
 class AcknowledgmentScope(models.TextChoices):
     # Covers only its own problem.
     PROBLEM = "problem"
@@ -35,15 +39,20 @@ INCIDENT_SCOPES = frozenset({AcknowledgmentScope.INCIDENT, AcknowledgmentScope.I
 class Occurrence(models.Model):
     """A period during which a problem existed, from its start until it was resolved."""
 
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="occurrences")
+    # Null for a fault of Warren itself.
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, null=True, related_name="occurrences")
     key = models.CharField(max_length=KEY_LENGTH)
     kind = models.CharField(max_length=10)
     vhost = models.TextField(blank=True, default="")
     name = models.TextField(blank=True, default="")
-    code = models.CharField(max_length=100)
-    source = models.CharField(max_length=12, choices=Source.choices)
+    code = models.CharField(max_length=200)
+    # A `Source`, or `SYSTEM`.
+    source = models.CharField(max_length=12)
+    # These two are from the worst symptom so far.
     severity = models.CharField(max_length=10)
     title = models.TextField()
+    # It was more than a recommendation at some point.
+    needs_action = models.BooleanField(default=True)
     # Only for events, and for sources other than health checks and alerts. For failing work, `detail` is its total.
     # `links` are pairs of a label and a URL, starting with the fix.
     detail = models.TextField(blank=True, default="")
@@ -54,7 +63,15 @@ class Occurrence(models.Model):
     queues = models.JSONField(default=list, blank=True, db_default=models.Value([], models.JSONField()))
     # The member whose change caused the problem, who is notified too.
     caused_by = models.CharField(max_length=150, blank=True, default="", db_default="")
+    # These two are as in `Finding`.
+    label = models.TextField(blank=True, default="")
+    error = models.TextField(blank=True, default="")
+    # When the first symptom began, and when the one in `title` did.
     started_ms = models.BigIntegerField()
+    since_ms = models.BigIntegerField()
+    # The title of what Warren detects now, if anything, and when it first did.
+    symptom = models.TextField(blank=True, default="")
+    detected_ms = models.BigIntegerField(null=True)
     # The fault already existed when Warren began to check for it.
     started_before = models.BooleanField(default=False)
     # When the fault was first found missing. If it returns soon, the occurrence continues.
@@ -75,30 +92,24 @@ class Occurrence(models.Model):
     acknowledged_messages = models.BigIntegerField(null=True)
     acknowledged_scope = models.CharField(max_length=10, blank=True, default="", db_default="")
     comment = models.TextField(blank=True, default="")
-    # When an acknowledged problem was last known to be open.
-    confirmed_ms = models.BigIntegerField(null=True)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
-            models.UniqueConstraint(fields=["broker", "key"], condition=Q(ended_ms=None), name="one_open_occurrence"),
+            models.UniqueConstraint(fields=["key"], condition=Q(ended_ms=None), name="one_open_occurrence"),
         ]
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["broker", "ended_ms"], name="occurrence_by_end"),
             models.Index(fields=["key", "ended_ms"], name="occurrence_by_key_end"),
+            models.Index(fields=["broker", "since_ms"], name="occurrence_by_start"),
         ]
-
-    @classmethod
-    def from_identity(cls, fault: ProblemIdentity, **fields: object) -> Occurrence:
-        """Return an unsaved record for the given problem."""
-        return cls(key=fault.key, **fault._asdict(), **fields)
 
     @property
     def problem_identity(self) -> ProblemIdentity:
-        return ProblemIdentity(self.broker_id, self.kind, self.vhost, self.name, self.code)
+        return ProblemIdentity(self.broker_id or 0, self.kind, self.vhost, self.name, self.code)
 
 
 # Two records belong to no detector, and have no findings. One is for the whole run on the latest poll, and its
-# `began_ms` is the time of that poll. The other is for the recording of occurrences.
+# `began_ms` is the time of that poll. The other is for the tracker.
 POLL_RECORD = "poll"
 TRACKING_RECORD = "tracking"
 
@@ -133,51 +144,3 @@ class DetectorRecord(models.Model):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "detector"], name="one_record_per_detector"),
         ]
-
-
-# Followed by the ID of a system problem, this is the `Notification.group` of its notifications.
-SYSTEM_GROUP_PREFIX = "system:"
-
-
-class SystemProblem(models.Model):
-    """A period during which Warren itself had a fault. Unlike an `Occurrence`, it belongs to no broker."""
-
-    class Kind(models.TextChoices):
-        TASK = "task"
-        STALL = "stall"  # polling or delivery has stopped without an error
-        CHANNEL = "channel"
-        BACKUP = "backup"
-        DISK = "disk"
-        TOKEN = "token"  # noqa: S105 - not a secret
-
-    kind = models.CharField(max_length=10, choices=Kind.choices)
-    # Identifies the fault within its kind, such as a channel's ID.
-    subject = models.CharField(max_length=200)
-    name = models.TextField()
-    severity = models.CharField(max_length=10)
-    title = models.TextField()
-    detail = models.TextField()
-    advice = models.TextField()
-    # Only for administrators, because it can quote paths, hosts and responses.
-    error = models.TextField(blank=True, default="")
-    started_ms = models.BigIntegerField()
-    found_ms = models.BigIntegerField()
-    # The fault hasn't lasted long enough to be a problem.
-    pending = models.BooleanField(default=False)
-    # When the fault was first found missing. If it returns soon, the problem continues.
-    missing_ms = models.BigIntegerField(null=True)
-    ended_ms = models.BigIntegerField(null=True, db_index=True)
-    acknowledged_ms = models.BigIntegerField(null=True)
-    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
-    comment = models.TextField(blank=True, default="")
-
-    class Meta:
-        constraints: ClassVar[list[models.BaseConstraint]] = [
-            models.UniqueConstraint(
-                fields=["kind", "subject"], condition=Q(ended_ms=None), name="one_open_system_problem"
-            ),
-        ]
-
-    @property
-    def notification_group(self) -> str:
-        return f"{SYSTEM_GROUP_PREFIX}{self.pk}"

@@ -19,7 +19,7 @@ from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Re
 from brokers.core import clock, leases
 from brokers.core.clock import DAY_MS
 from brokers.core.leases import Lease
-from brokers.findings.models import SYSTEM_GROUP_PREFIX, SystemProblem
+from brokers.findings.system import SYSTEM_GROUP_PREFIX
 from brokers.jobs.periodic import calls
 from brokers.jobs.periodic.parts import record_skip, run_part, store_part_results
 from brokers.messages.index.upkeep import ScanOutdatedError
@@ -288,12 +288,11 @@ def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple
 
 
 def _is_current_system_notification(notification: Notification) -> bool:
-    """Return whether the system problem is still open, and the channel has no newer notification about it."""
-    problem_id = int(notification.group.removeprefix(SYSTEM_GROUP_PREFIX))
+    """Return whether the channel has no newer notification about the system problem, such as its resolution."""
     newer = Notification.objects.filter(
         channel=notification.channel_id, group=notification.group, pk__gt=notification.pk
     )
-    return SystemProblem.objects.filter(pk=problem_id, ended_ms=None).exists() and not newer.exists()
+    return not newer.exists()
 
 
 def _record_attempt(

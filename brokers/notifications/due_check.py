@@ -12,8 +12,6 @@ from brokers.alerts.models import (
     Hold,
     Notification,
     Recipient,
-    Silence,
-    match_silences_to_renew,
 )
 from brokers.core.clock import HOUR_MS
 from brokers.core.due_queries import build_due_query
@@ -49,7 +47,7 @@ def has_pending_notifications(now: int) -> bool:
 
 def _has_unrouted_alerts(alerts: QuerySet[Alert]) -> bool:
     routed = Recipient.objects.filter(alert=OuterRef("pk")).exclude(hold=Hold.PENDING)
-    return alerts.filter(~Exists(routed), state=AlertPhase.FIRING, acknowledged_ms=None, broker__paused=False).exists()
+    return alerts.filter(~Exists(routed), state=AlertPhase.FIRING, broker__paused=False).exists()
 
 
 def _has_due_recipients(now: int) -> bool:
@@ -59,9 +57,9 @@ def _has_due_recipients(now: int) -> bool:
         & ~Q(severity=Severity.NOTICE)
         & ~Q(notification__outcome=Notification.Outcome.DUE)
     )
-    firing = Q(Q(due_ms__lte=now) | reminder, hold="", alert__acknowledged_ms=None)
+    firing = Q(Q(due_ms__lte=now) | reminder, hold="")
     resolved = Q(alert__state=AlertPhase.ENDED, ended_ms=None)
-    return get_open_recipients().filter(firing | resolved).exists() or get_ended_silences(now).exists()
+    return get_open_recipients().filter(firing | resolved).exists()
 
 
 def get_open_recipients() -> QuerySet[Recipient]:
@@ -72,11 +70,6 @@ def get_open_recipients() -> QuerySet[Recipient]:
 def get_reminder_cutoff_ms(now: int) -> int:
     """Return the time up to which a notification is old enough for a reminder, or 0 if reminders are disabled."""
     return int(now - settings.WARREN_REMIND_HOURS * HOUR_MS) if settings.WARREN_REMIND_HOURS > 0 else 0
-
-
-def get_ended_silences(now: int) -> QuerySet[Silence]:
-    """Return the silences that have ended but have not been processed yet."""
-    return Silence.objects.filter(Q(done=False, ends_ms__range=(0, now)) | match_silences_to_renew(now))
 
 
 def has_due_notifications(at_ms: int) -> bool:

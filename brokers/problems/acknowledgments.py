@@ -1,21 +1,25 @@
-"""Stores acknowledgments, extends them to the symptoms that join an incident, and ends them on further loss."""
+"""Stores acknowledgments, extends them to the symptoms that join an incident, and ends them if there is news."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from django.db import transaction
 
-from brokers.alerts.models import OPEN, Alert
+from brokers.alerts.models import Alert
 from brokers.core.severity import RANKS
 from brokers.findings.models import INCIDENT_SCOPES, AcknowledgmentScope, Occurrence
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import RELATED_MS, is_aftermath, is_loss
-from brokers.registry.slots import BATCH
+from brokers.problems.records import link_alerts, open_records, reload_records, update_records
 
 # Loss is clearly worse at this multiple of what was acknowledged.
 _WORSE_FACTOR = 2
+UNACKNOWLEDGED: dict[str, object] = {
+    **dict.fromkeys(("acknowledged_ms", "acknowledged_level", "acknowledged_messages")),
+    **dict.fromkeys(("acknowledged_by", "comment", "acknowledged_severity", "acknowledged_scope"), ""),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +31,15 @@ class Acknowledgment:
     comment: str
     scope: AcknowledgmentScope = AcknowledgmentScope.INCIDENT
 
+    def to_columns(self, severity: str) -> dict[str, object]:
+        return {
+            "acknowledged_ms": self.at_ms,
+            "acknowledged_by": self.by,
+            "comment": self.comment,
+            "acknowledged_severity": severity,
+            "acknowledged_scope": self.scope,
+        }
+
 
 class _Loss(NamedTuple):
     """The columns of `Occurrence` that record how much loss was acknowledged."""
@@ -37,41 +50,56 @@ class _Loss(NamedTuple):
 
 @transaction.atomic
 def store_acknowledgment(problems: Sequence[Problem], given: Acknowledgment, severity: str, now_ms: int) -> None:
-    """Acknowledge recorded problems and their alerts, up to `severity`."""
-    values = {"acknowledged_ms": given.at_ms, "acknowledged_by": given.by, "comment": given.comment}
-    keys_by_loss: dict[_Loss, list[str]] = defaultdict(list)
+    """Acknowledge problems with their alerts, up to `severity`. A user may be faster than the tracker."""
+    open_records([problem for problem in problems if problem.stored is None], now_ms, after_gap=True)
+    by_loss: dict[_Loss, list[Problem]] = defaultdict(list)
     for problem in problems:
-        keys_by_loss[_measure_loss(problem)].append(problem.fault.key)
-    for loss, keys in keys_by_loss.items():
-        for batch in _split_into_batches(keys):
-            Occurrence.objects.filter(key__in=batch, ended_ms=None).update(
-                **values,
-                **loss._asdict(),
-                acknowledged_severity=severity,
-                acknowledged_scope=given.scope,
-                confirmed_ms=now_ms,
-                missing_ms=None,
-            )
-    alerts = [alert for problem in problems for alert in problem.notifying]
-    for ids in _split_into_batches([alert.id for alert in alerts if RANKS[alert.severity] >= RANKS[severity]]):
-        Alert.objects.filter(pk__in=ids, state__in=OPEN).update(**values)
+        by_loss[_measure_loss(problem)].append(problem)
+    for loss, similar in by_loss.items():
+        _update(similar, **given.to_columns(severity), **loss._asdict())
+    link_alerts(problems)
 
 
-@transaction.atomic
 def remove_acknowledgment(problems: Sequence[Problem]) -> None:
-    values = {"acknowledged_ms": None, "acknowledged_by": "", "comment": ""}
-    for ids in _split_into_batches([problem.stored.id for problem in problems if problem.stored]):
-        rows = Occurrence.objects.filter(pk__in=ids, ended_ms=None)
-        rows.update(**values, **dict.fromkeys(_Loss._fields), acknowledged_severity="", acknowledged_scope="")
-    for ids in _split_into_batches([alert.id for problem in problems for alert in problem.alerts]):
-        Alert.objects.filter(pk__in=ids, state__in=OPEN).update(**values)
+    _update(problems, **UNACKNOWLEDGED)
 
 
 def stop_covering_other_symptoms(problems: Sequence[Problem]) -> None:
     """Limit each acknowledgment to its own problem."""
-    for keys in _split_into_batches([problem.fault.key for problem in problems]):
-        rows = Occurrence.objects.filter(key__in=keys, ended_ms=None, acknowledged_scope__in=INCIDENT_SCOPES)
-        rows.update(acknowledged_scope=AcknowledgmentScope.PROBLEM)
+    covering = [one for one in problems if one.stored and one.stored.acknowledged_scope in INCIDENT_SCOPES]
+    _update(covering, acknowledged_scope=AcknowledgmentScope.PROBLEM)
+
+
+def _update(problems: Sequence[Problem], **values: object) -> None:
+    update_records((problem.stored.id for problem in problems if problem.stored), **values)
+    reload_records(problems)
+
+
+def admit_alerts(problems: Sequence[Problem], now_ms: int, *, after_gap: bool) -> None:
+    """Link new alerts to their problems. An acknowledgment covers them, unless they are news to whoever gave it."""
+    joined = []
+    for problem in problems:
+        stored = problem.stored
+        new = [one for one in problem.alerts if stored and one.occurrence_id != stored.id and not one.is_pending]
+        if stored is None or not new:
+            continue
+        joined.append(problem)
+        if stored.acknowledged_ms is None:
+            _keep_acknowledgment(problem, [one.occurrence_id for one in new if one.occurrence_id], now_ms)
+            continue
+        ended = Alert.objects.filter(occurrence=stored.id, rule__in=[one.rule for one in new], ended_ms__isnull=False)
+        # While tracking was stopped, the acknowledged problem may have been resolved.
+        if after_gap or ended.exists():
+            remove_acknowledgment([problem])
+    link_alerts(joined)
+
+
+def _keep_acknowledgment(problem: Problem, former_ids: Sequence[int], now_ms: int) -> None:
+    """An alert moves to another problem if its rule gets another metric."""
+    former = Occurrence.objects.filter(pk__in=former_ids).exclude(acknowledged_ms=None).first() if former_ids else None
+    if former and former.acknowledged_ms:
+        given = Acknowledgment(former.acknowledged_ms, former.acknowledged_by, former.comment)
+        store_acknowledgment([problem], given, former.acknowledged_severity, now_ms)
 
 
 def update_acknowledgments(problems: Sequence[Problem], now_ms: int) -> None:
@@ -87,12 +115,9 @@ def _reopen_on_further_loss(problems: Sequence[Problem]) -> None:
         loss = _measure_loss(problem)
         if _is_worse(loss, row):
             remove_acknowledgment([problem])
-            _set_in_place(problem, None)
         elif row.acknowledged_level is None and row.acknowledged_messages is None:
-            # Only an alert was acknowledged, or the amount wasn't known yet.
-            Occurrence.objects.filter(pk=row.pk).update(
-                acknowledged_level=loss.acknowledged_level, acknowledged_messages=loss.acknowledged_messages
-            )
+            # Only an alert had reported the loss, or the amount wasn't known yet.
+            update_records([row.pk], **loss._asdict())
 
 
 def _measure_loss(problem: Problem) -> _Loss:
@@ -123,11 +148,10 @@ def _cover_new_symptoms(problems: Sequence[Problem], now_ms: int) -> None:
         for problem in filter(_can_be_covered, members):
             if given := _find_covering_acknowledgment(problem, members, now_ms):
                 store_acknowledgment([problem], given, problem.severity.value, now_ms)
-                _set_in_place(problem, given)
 
 
 def _can_be_covered(problem: Problem) -> bool:
-    # An open problem that has an acknowledgment has become more severe, or its alert has fired again.
+    # An open problem that has an acknowledgment has become more severe.
     has_reopened = problem.stored and problem.stored.acknowledged_severity
     # Acknowledging an event would close it unseen.
     is_event = problem.finding and problem.finding.is_event
@@ -149,18 +173,3 @@ def _find_covering_acknowledgment(problem: Problem, members: Sequence[Problem], 
 def _load_records(problems: Sequence[Problem]) -> list[tuple[Problem, Occurrence]]:
     by_id = {problem.stored.id: problem for problem in problems if problem.stored}
     return [(by_id[pk], row) for pk, row in Occurrence.objects.in_bulk(by_id).items()]
-
-
-def _set_in_place(problem: Problem, given: Acknowledgment | None) -> None:
-    acknowledged_ms = given.at_ms if given else None
-    problem.status = ProblemStatus.ACKNOWLEDGED if acknowledged_ms else ProblemStatus.OPEN
-    changed = {alert.id: alert._replace(acknowledged_ms=acknowledged_ms) for alert in problem.notifying}
-    problem.notifying = list(changed.values())
-    problem.alerts = [changed.get(alert.id, alert) for alert in problem.alerts]
-    problem.acknowledged_scope = given.scope if given else ""
-    if problem.stored:
-        problem.stored = problem.stored._replace(acknowledged_severity=problem.severity.value if given else "")
-
-
-def _split_into_batches[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
-    return (items[first : first + BATCH] for first in range(0, len(items), BATCH))

@@ -1,11 +1,10 @@
 """Lists the open problems of brokers from stored findings, alerts and occurrences. This runs no detector."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache, cached_property, partial
 
-from brokers.alerts.models import Silence
 from brokers.alerts.silences import get_active_silences
 from brokers.core.severity import RANKS
 from brokers.core.versions import Version
@@ -16,6 +15,7 @@ from brokers.detection.registry import get_detectors, list_detectors
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.cache import load_expectations
 from brokers.findings.expected.matching import apply_expectations
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import POLL_RECORD, DetectorRecord, Occurrence
@@ -30,7 +30,7 @@ from brokers.problems.sources import (
     Visibility,
     iter_open_alerts,
     iter_stored_problems,
-    load_broker_wide_problems,
+    load_stored_problems,
     select_findings,
 )
 from brokers.problems.substitutes import find_duplicates
@@ -77,11 +77,19 @@ class BrokerProblems:
     facts: BrokerFacts
     problems: Sequence[Problem]
     failed: frozenset[str]
+    # The open records that have neither a finding nor an alert.
+    unreported: Mapping[ProblemIdentity, StoredProblem]
 
     @cached_property
     def is_complete(self) -> bool:
         """Whether a problem that isn't listed has ended."""
         return self.facts.has_fresh_data and self.failed.isdisjoint(ESSENTIAL_PARTS)
+
+    def has_checked(self, stored: StoredProblem) -> bool:
+        """Return whether the list would have this problem if it still existed."""
+        if not stored.is_measured:
+            return self.failed.isdisjoint({ListPart.FINDINGS, ListPart.MERGE})
+        return self.is_complete or not (stored.symptom or self.lacks_alerts)
 
     @property
     def lacks_alerts(self) -> bool:
@@ -138,7 +146,9 @@ class ProblemLoader:
             problem.is_unchecked = problem.finding is not None and problem.finding.detector in unchecked
         run.call(ListPart.INCIDENTS, partial(assign_incidents, facts.snapshot, problems, self._now_ms), default=None)
         run.call(ListPart.OWNERS, partial(assign_owners, problems, self._get_owners), default=None)
-        return BrokerProblems(facts, sorted(problems, key=get_problem_sort_key), run.failed)
+        listed = {problem.fault for problem in problems}
+        unreported = {} if duplicate else {fault: one for fault, one in stored.items() if fault not in listed}
+        return BrokerProblems(facts, sorted(problems, key=get_problem_sort_key), run.failed, unreported)
 
     def _load_findings(
         self, facts: BrokerFacts, visibility: Visibility, run: PartRun
@@ -162,7 +172,7 @@ class ProblemLoader:
         )
         if not visibility.sees(""):
             faults = [finding.get_identity(broker_id) for finding in findings if not finding.vhost]
-            yield from load_broker_wide_problems(broker_id, faults).items()
+            yield from load_stored_problems(faults).items()
 
 
 def _apply_stored_expectations(broker_id: int, findings: Sequence[Finding]) -> list[Finding]:
@@ -185,10 +195,10 @@ def list_all_problems(now_ms: int) -> list[BrokerProblems]:
     return [loader.load(broker, facts, UNRESTRICTED) for broker, facts in all_facts.items()]
 
 
-def load_broker_problems(broker: Broker, now_ms: int) -> BrokerProblems:
+def load_broker_problems(broker: Broker, now_ms: int, selection: ProblemSelection | None = None) -> BrokerProblems:
     """Return one broker's problems, regardless of any user's grants and of other brokers."""
     facts = load_broker_facts(BrokerFacts, broker, now_ms)
-    loader = ProblemLoader((), ProblemSelection(), get_active_silences(now_ms), now_ms)
+    loader = ProblemLoader((), selection or ProblemSelection(), get_active_silences(now_ms), now_ms)
     return loader.load(broker, facts, UNRESTRICTED)
 
 

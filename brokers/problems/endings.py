@@ -3,14 +3,13 @@
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
-from brokers.alerts.causes import QUEUE_SLACK_MS, SLACK_MS
-from brokers.alerts.models import Alert, AlertPhase
-from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.alerts.causes import SLACK_MS
+from brokers.alerts.models import Alert
 from brokers.alerts.text.words import get_ending
 from brokers.core.severity import RANKS
 from brokers.findings.codes import Code
 from brokers.findings.endings import TURNED_INTO, End, find_endings
-from brokers.findings.faults import BACKLOG, ProblemIdentity
+from brokers.findings.faults import BACKLOG
 from brokers.findings.models import Occurrence, Source
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Problem
@@ -26,7 +25,8 @@ def explain_endings(broker_id: int, ids: Sequence[int], current: Iterable[Proble
     rows = Occurrence.objects.filter(ending="", is_event=False).exclude(source=Source.FAILURES).in_bulk(ids).values()
     ends = {row.pk: End(row.kind, row.vhost, row.name, at_ms) for row in rows}
     removals = find_endings(broker_id, set(ends.values()))
-    alerts = _load_last_alerts(broker_id, at_ms)
+    ended = Alert.objects.filter(occurrence__in=Occurrence.objects.filter(broker_id=broker_id, ended_ms=None))
+    alerts = {alert.occurrence_id: alert for alert in ended.order_by("ended_ms")}
     by_object: dict[End, list[Problem]] = defaultdict(list)
     for problem in current:
         fault = problem.fault
@@ -37,23 +37,17 @@ def explain_endings(broker_id: int, ids: Sequence[int], current: Iterable[Proble
         ending = (
             removals.get(ends[row.pk])
             or _describe_successor(row, by_object[ends[row.pk]], at_ms)
-            or _describe_alert_ending(row, alerts.get(row.problem_identity))
+            or _describe_alert_ending(row, alerts.get(row.pk))
         )
         if ending:
             endings[ending].append(row.pk)
     return endings
 
 
-def _load_last_alerts(broker_id: int, at_ms: int) -> dict[ProblemIdentity, Alert]:
-    """An alert keeps its problem open during the recovery period, so it may have ended well before `at_ms`."""
-    ended = Alert.objects.filter(broker_id=broker_id, state=AlertPhase.ENDED, ended_ms__gte=at_ms - QUEUE_SLACK_MS)
-    alerts = ended.exclude(fired_ms=None).order_by("ended_ms").prefetch_related("rule")
-    return {get_problem_identity_for_alert(alert): alert for alert in alerts}
-
-
 def _describe_alert_ending(row: Occurrence, alert: Alert | None) -> str:
-    if alert is None or (alert.ended_ms or 0) < row.started_ms:
-        return ""
+    if alert is None:
+        # Its alerts have moved to another problem.
+        return "The rule was changed." if row.source == Source.ALERT else ""
     return get_ending(alert) if row.source == Source.ALERT else alert.ending
 
 

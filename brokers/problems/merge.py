@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from brokers.alerts.models import Silence
-from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
+from brokers.alerts.silences import BrokerSilences
 from brokers.core.severity import RANKS, Severity
 from brokers.detection.registry import get_source
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
-from brokers.findings.models import Source
+from brokers.findings.models import SYSTEM, Source
 from brokers.problems.problem import AlertReport, Problem, ProblemStatus, StoredProblem
 from brokers.registry.models import Broker
 
@@ -33,14 +33,14 @@ def merge_problems(
         if fault not in problems:
             problems[fault] = Problem(fault, broker)
         problems[fault].alerts.append(alert)
-    index = BrokerSilences(silences, broker.name) if silences else None
+    index = BrokerSilences(silences, broker) if silences else None
     for fault, problem in problems.items():
         occurrence = stored.get(fault)
         if occurrence and not is_recurrence(problem, occurrence.started_ms):
             problem.stored = occurrence
-            problem.acknowledged_scope = occurrence.acknowledged_scope
-        matching = index.find_silences_for_problem(fault, is_loss=problem.may_lose_messages) if index else ()
-        _set_severity_and_status(problem, matching)
+        if index:
+            problem.silences = index.find_silences_for_problem(fault, is_loss=problem.may_lose_messages)
+        set_severity_and_status(problem)
     return list(problems.values())
 
 
@@ -52,9 +52,11 @@ def is_recurrence(problem: Problem, started_ms: int) -> bool:
     return finding.is_event or (finding.is_reopened and not problem.alerts)
 
 
-def _set_severity_and_status(problem: Problem, silences: Sequence[Silence]) -> None:
+def set_severity_and_status(problem: Problem) -> None:
+    """Judge a problem by its finding, alerts, silences and record. Call this again if one of them changes."""
     finding = problem.finding
-    alerts, status = _determine_status_from_alerts(problem, silences) if problem.alerts else ((), None)
+    problem.status = ProblemStatus.OPEN
+    alerts, status = _determine_status_from_alerts(problem) if problem.alerts else ((), None)
     alert = min(alerts, key=_alert_sort_key) if alerts else None
     problem.notifying = alerts if status is ProblemStatus.OPEN else ()
     if finding and (
@@ -62,28 +64,23 @@ def _set_severity_and_status(problem: Problem, silences: Sequence[Silence]) -> N
     ):
         problem.severity = finding.severity
         problem.title = finding.title
-        problem.source = get_source(finding)
+        problem.source = SYSTEM if finding.detector == SYSTEM else get_source(finding)
     elif alert and status:
         problem.severity = Severity(alert.severity)
         problem.title = alert.rule.name
         problem.source, problem.alert, problem.status = Source.ALERT, alert, status
-    covering = (
-        one for one in silences if one.rule_id is None and is_severity_covered_by_silence(one, problem.severity)
-    )
     if finding and finding.is_expected and not problem.notifying:
         problem.status = ProblemStatus.EXPECTED
-    elif whole := next(covering, None):
+    elif whole := problem.find_silence(problem.severity):
         problem.status, problem.silence = ProblemStatus.SILENCED, whole
     elif problem.status is ProblemStatus.SILENCED and alert:
-        problem.silence = next(silence for silence in silences if silence.rule_id == alert.rule.pk)
+        problem.silence = problem.find_silence(alert.severity, alert.rule)
     elif problem.status is ProblemStatus.OPEN and _is_acknowledged(problem):
         problem.status = ProblemStatus.ACKNOWLEDGED
     _set_start_time(problem)
 
 
-def _determine_status_from_alerts(
-    problem: Problem, silences: Sequence[Silence]
-) -> tuple[Sequence[AlertReport], ProblemStatus]:
+def _determine_status_from_alerts(problem: Problem) -> tuple[Sequence[AlertReport], ProblemStatus]:
     """Return the alerts that determine a problem's status, together with that status.
 
     The most urgent alerts decide. From most to least urgent, the statuses are open, suppressed, silenced and pending.
@@ -91,11 +88,11 @@ def _determine_status_from_alerts(
     firing = [alert for alert in problem.alerts if not alert.is_pending]
     if not firing:
         return problem.alerts, ProblemStatus.PENDING
-    silenced_rules = {silence.rule_id for silence in silences}
+    silenced_rules = {silence.rule_id for silence in problem.silences}
     unsilenced = [alert for alert in firing if alert.rule.pk not in silenced_rules]
     if not unsilenced:
         return firing, ProblemStatus.SILENCED
-    unexplained = [alert for alert in unsilenced if not alert.cause or alert.acknowledged_ms]
+    unexplained = [one for one in unsilenced if not one.cause or problem.is_acknowledged(one.severity, one)]
     return (unexplained, ProblemStatus.OPEN) if unexplained else (unsilenced, ProblemStatus.SUPPRESSED)
 
 
@@ -104,21 +101,14 @@ def _alert_sort_key(alert: AlertReport) -> tuple[int, int, int]:
 
 
 def _is_acknowledged(problem: Problem) -> bool:
-    """Return whether a user has acknowledged the problem itself or all of its active alerts."""
-    alerts, covered = problem.notifying, problem.stored.acknowledged_severity if problem.stored else ""
-    if not alerts:
-        return bool(covered) and RANKS[covered] <= RANKS[problem.severity]
-    if any(alert.acknowledged_ms is None for alert in alerts):
-        return False
-    severities = [alert.severity for alert in alerts] + ([covered] if covered else [])
-    return min(RANKS[severity] for severity in severities) <= RANKS[problem.severity]
+    return all(problem.is_acknowledged(problem.severity, alert) for alert in (None, *problem.notifying))
 
 
 def _set_start_time(problem: Problem) -> None:
     if stored := problem.stored:
         problem.since_ms, problem.since_before = stored.started_ms, stored.started_before
-    starts = [alert.began_ms for alert in problem.alerts]
-    if problem.finding and problem.finding.since_ms and not stored:
-        starts.append(problem.finding.since_ms)
-    if starts and (problem.since_ms is None or min(starts) < problem.since_ms):
-        problem.since_ms, problem.since_before = min(starts), False
+    starts = [(alert.began_ms, False) for alert in problem.alerts]
+    if (finding := problem.finding) and not stored and (since_ms := finding.since_ms or finding.onset_ms):
+        starts.append((since_ms, finding.began_before))
+    if starts and (problem.since_ms is None or min(starts)[0] < problem.since_ms):
+        problem.since_ms, problem.since_before = min(starts)

@@ -7,10 +7,11 @@ from typing import NamedTuple
 from django.db import models
 
 from brokers.alerts.causes import is_message_loss
-from brokers.alerts.models import AlertPhase, Rule, Silence
+from brokers.alerts.models import AlertPhase, Rule
 from brokers.core.severity import RANKS, Severity
 from brokers.detection.registry import get_source
 from brokers.findings.codes import Code
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
@@ -33,6 +34,9 @@ class ProblemStatus(models.TextChoices):
     RESOLVED = "resolved", "Resolved"
 
 
+# A health check's text doesn't say which threshold an alert on these metrics has crossed.
+THRESHOLD_METRICS = frozenset({"ready", "total", "growth", "time_lag", "drain_time", "failure_ratio"})
+MEASURED = frozenset({Source.HEALTH, Source.ALERT})
 ACTIVE = frozenset({ProblemStatus.OPEN, ProblemStatus.ACKNOWLEDGED})
 
 
@@ -49,7 +53,7 @@ class AlertReport(NamedTuple):
     severity: str
     began_ms: int
     fired_ms: int | None
-    acknowledged_ms: int | None
+    occurrence_id: int | None
     cause: str
     # As in `Alert`.
     missing: str = ""
@@ -69,13 +73,25 @@ class StoredProblem(NamedTuple):
     source: str
     severity: str
     title: str
+    needs_action: bool
+    is_event: bool
     started_ms: int
     started_before: bool
-    acknowledged_severity: str
+    since_ms: int
+    symptom: str
+    detected_ms: int | None
+    missing_ms: int | None
     ended_ms: int | None
-    acknowledged_scope: str = ""
+    acknowledged_ms: int | None
+    acknowledged_severity: str
+    acknowledged_scope: str
     # Loaded only for resolved problems. An open problem has them in its finding.
     queues: Sequence[Sequence[str]] = ()
+
+    @property
+    def is_measured(self) -> bool:
+        """Whether the problem follows the metrics. It can then flicker, and is unknown without current data."""
+        return self.source in MEASURED and not self.is_event
 
 
 class Incident(NamedTuple):
@@ -108,8 +124,8 @@ class Problem:
     source: str = Source.HEALTH
     alert: AlertReport | None = None
     status: ProblemStatus = ProblemStatus.OPEN
-    # Also known in the run that first records the problem, when `stored` is still None.
-    acknowledged_scope: str = ""
+    # The silences that match the fault. `silence` is the one that silences the whole problem.
+    silences: Sequence[Silence] = ()
     silence: Silence | None = None
     since_ms: int | None = None
     # The problem began at `since_ms` or earlier.
@@ -130,6 +146,13 @@ class Problem:
         return None if self.is_unchecked or finding.code == Code.ADDED_TWICE else finding
 
     @property
+    def is_named_by_finding(self) -> bool:
+        """Whether pages show the detected title instead of a rule's name. A threshold is only a symptom."""
+        if self.alert is None or self.detection is None:
+            return False
+        return self.alert.rule.measure in THRESHOLD_METRICS and self.detection.severity == self.alert.severity
+
+    @property
     def lacks_data(self) -> bool:
         """Whether the problem was open when Warren last had data from its broker."""
         return self.finding is None and self.alert is None and self.status is ProblemStatus.SUPPRESSED
@@ -144,6 +167,19 @@ class Problem:
     def reported_since_ms(self) -> int | None:
         """When the current fault began. An alarm is younger than its problem, which began with high usage."""
         return (self.finding.since_ms if self.finding and not self.fault.vhost else None) or self.since_ms
+
+    @property
+    def detected_ms(self) -> int | None:
+        """When Warren first detected the current symptom, if the tracker has recorded that."""
+        is_recorded = self.stored and self.finding and self.stored.symptom == self.finding.title
+        return self.stored.detected_ms if self.stored and is_recorded else None
+
+    @property
+    def symptom_ms(self) -> int | None:
+        """When the current symptom began. The problem can have begun earlier, with an alert or another symptom."""
+        if self.finding is None:
+            return self.stored.since_ms if self.stored else None
+        return min(filter(None, (self.finding.onset_ms, self.finding.since_ms, self.detected_ms)), default=None)
 
     @property
     def queues(self) -> Sequence[tuple[str, str]]:
@@ -162,6 +198,8 @@ class Problem:
         """Whether the problem needs no action today. Recommendations never notify."""
         if self.notifying or self.source == Source.ALERT:
             return False
+        if self.stored and not self.finding:
+            return not self.stored.needs_action
         if self.finding and self.finding.is_expected:
             return self.finding.detected_severity is Severity.NOTICE
         if self.finding and self.finding.needs_action:
@@ -191,6 +229,18 @@ class Problem:
         others = [get_source(self.finding)] if self.finding else []
         others += [Source.ALERT] if self.alerts else []
         return list(dict.fromkeys([Source(self.source), *others]))
+
+    def is_acknowledged(self, severity: str, alert: AlertReport | None = None) -> bool:
+        """Return whether the acknowledgment covers a severity. It covers an alert only once the tracker has seen it."""
+        stored = self.stored
+        if stored is None or stored.acknowledged_ms is None or (alert and alert.occurrence_id != stored.id):
+            return False
+        return RANKS[stored.acknowledged_severity] <= RANKS[severity]
+
+    def find_silence(self, severity: str, rule: Rule | None = None) -> Silence | None:
+        """Return a silence that covers a rule's alert, or else the whole problem, at this severity."""
+        own = (one for one in self.silences if one.rule_id in {None, rule and rule.pk})
+        return next((one for one in own if not one.severity or RANKS[one.severity] <= RANKS[severity]), None)
 
     def get_ownership(self, owners: Owners) -> Ownership:
         fault = self.fault

@@ -2,16 +2,14 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache
+from itertools import batched
 
 from django.db.models import Q, QuerySet
 
-from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.alerts.causes import find_suppressed_alerts
 from brokers.alerts.models import OPEN, Alert, Rule
 from brokers.alerts.occurrences import build_problem_identity, get_problem_code_for_rule
 from brokers.alerts.values.current_values import load_aggregated_values
-from brokers.core import clock
 from brokers.core.large_tables import iter_in_pages
 from brokers.core.nul_characters import replace_nul_characters
 from brokers.core.versions import Version
@@ -19,12 +17,12 @@ from brokers.detection.detector import Schedule
 from brokers.detection.registry import get_detectors, list_detectors
 from brokers.findings.faults import (
     ProblemIdentity,
-    build_problem_code_for_permission_issue,
 )
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence, Source
 from brokers.problems.problem import AlertReport, StoredProblem
 from brokers.problems.substitutes import redact_broker_findings
+from brokers.registry.slots import BATCH
 from brokers.status.broker_facts import BrokerFacts
 
 _ANY_OPEN_ALERT = Version(Alert, "1", where=f"broker_id = %s AND state IN {tuple(map(str, OPEN))} LIMIT 1")
@@ -81,8 +79,7 @@ def select_findings(
         for one in findings
         if one.detector in detectors and (one.is_event or one.detector not in outdated) and selection.includes(one)
     ]
-    is_visible = _build_visibility_test(visibility, facts.id)
-    visible = [one for one in current if is_visible(one, detectors[one.detector].source)]
+    visible = [one for one in current if _is_visible(visibility, one, detectors[one.detector].source)]
     if not visibility.sees(""):
         visible += filter(selection.includes, redact_broker_findings(facts, current))
     return visible
@@ -97,20 +94,20 @@ def iter_open_alerts(
     alerts = Alert.objects.filter(broker_id=broker_id, state__in=OPEN)
     if selection.kind:
         alerts = alerts.filter(kind=selection.kind, **({"object": selection.name} if selection.name else {}))
-    rows = list(alerts.values_list(*_ALERT_COLUMNS, "acknowledged_ms", "missing"))
+    rows = list(alerts.values_list(*_ALERT_COLUMNS, "occurrence_id", "missing"))
     if not rows:
         return
     rules = Rule.objects.in_bulk({row[4] for row in rows})
     aggregated = load_aggregated_values(broker_id, rules.values())
     # An alert is not suppressed by a cause that the user can't see.
     causes = find_suppressed_alerts([broker_id]) if visibility.sees("") else {}
-    for kind, vhost, name, alert_id, rule_id, slot, state, severity, began_ms, fired_ms, acked_ms, missing in rows:
+    for kind, vhost, name, alert_id, rule_id, slot, state, severity, began_ms, fired_ms, stored_id, missing in rows:
         if (rule := rules.get(rule_id)) is None:  # deleted just now
             continue
         fault = build_problem_identity(broker_id, kind, vhost, name, get_problem_code_for_rule(rule, slot))
         if visibility.sees(fault.vhost) and selection.includes(fault):
             details = causes.get(alert_id, ""), missing, aggregated.get((rule_id, slot))
-            yield fault, AlertReport(alert_id, rule, slot, state, severity, began_ms, fired_ms, acked_ms, *details)
+            yield fault, AlertReport(alert_id, rule, slot, state, severity, began_ms, fired_ms, stored_id, *details)
 
 
 def iter_stored_problems(
@@ -127,37 +124,24 @@ def iter_stored_problems(
         rows = rows.filter(kind=selection.kind, vhost=selection.vhost, name=selection.name)
     elif selection.vhost:
         rows = rows.filter(Q(vhost=selection.vhost) | Q(vhost=""))
-    is_visible = _build_visibility_test(visibility, broker_id)
     fields = [name for name in StoredProblem._fields if with_queues or name != "queues"]
     columns = rows.values_list("kind", "vhost", "name", "code", *fields)
     for row in iter_in_pages(columns, 500) if rows.ordered else columns:
         fault, stored = ProblemIdentity(broker_id, *row[:4]), StoredProblem(*row[4:])
-        if is_visible(fault, stored.source):
+        if _is_visible(visibility, fault, stored.source):
             yield fault, stored
 
 
-def load_broker_wide_problems(
-    broker_id: int, faults: Collection[ProblemIdentity]
-) -> Mapping[ProblemIdentity, StoredProblem]:
-    """Return the stored records of open problems that affect a whole broker."""
-    if not faults:
-        return {}
-    rows = Occurrence.objects.filter(broker_id=broker_id, ended_ms=None, key__in=[fault.key for fault in faults])
-    by_key = {row[0]: StoredProblem._make(row[1:]) for row in rows.values_list("key", *StoredProblem._fields)}
-    return {fault: by_key[fault.key] for fault in faults if fault.key in by_key}
+def load_stored_problems(faults: Collection[ProblemIdentity]) -> Mapping[ProblemIdentity, StoredProblem]:
+    """Return the records of those of the problems that are open. This doesn't check permissions."""
+    by_key = {fault.key: fault for fault in faults}
+    fields = [name for name in StoredProblem._fields if name != "queues"]
+    return {
+        by_key[row[0]]: StoredProblem(*row[1:])
+        for keys in batched(by_key, BATCH, strict=False)
+        for row in Occurrence.objects.filter(key__in=keys, ended_ms=None).values_list("key", *fields)
+    }
 
 
-def _load_accepted_risk_codes(broker_id: int) -> frozenset[str]:
-    risks = AcceptedRisk.objects.filter(broker_id=broker_id, until__gt=clock.now())
-    return frozenset(build_problem_code_for_permission_issue(key) for key in risks.values_list(*KEY))
-
-
-def _build_visibility_test(visibility: Visibility, broker_id: int) -> Callable[[ProblemIdentity | Finding, str], bool]:
-    get_accepted = cache(lambda: _load_accepted_risk_codes(broker_id))
-
-    def is_visible(fault: ProblemIdentity | Finding, source: str) -> bool:
-        if source == Source.PERMISSIONS:
-            return visibility.sees_permissions(fault.vhost) and fault.code not in get_accepted()
-        return visibility.sees(fault.vhost)
-
-    return is_visible
+def _is_visible(visibility: Visibility, fault: ProblemIdentity | Finding, source: str) -> bool:
+    return (visibility.sees_permissions if source == Source.PERMISSIONS else visibility.sees)(fault.vhost)

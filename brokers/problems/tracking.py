@@ -1,11 +1,14 @@
-"""Records when problems start and end. Safe to run concurrently."""
+"""Opens, changes and ends all problems: detected ones, those of rules, and Warren's own. Safe to run concurrently."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from functools import cached_property, partial
-from itertools import islice
 from typing import NamedTuple
 
+from django.db.models import QuerySet
+from msgspec.structs import replace
+
+from brokers.alerts.models import AlertPhase
 from brokers.core.severity import RANKS, Severity
 from brokers.core.text.wording import format_quantity
 from brokers.detection.runner import load_records
@@ -13,15 +16,17 @@ from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.matching import describe_ending
 from brokers.findings.faults import BACKLOG, ProblemIdentity
-from brokers.findings.models import TRACKING_RECORD, DetectorRecord, Occurrence, Source
-from brokers.jobs.periodic.parts import run_part
-from brokers.problems.acknowledgments import update_acknowledgments
+from brokers.findings.finding import Finding
+from brokers.findings.models import SYSTEM, TRACKING_RECORD, DetectorRecord, Occurrence
+from brokers.jobs.periodic.parts import isolate_row, run_part
+from brokers.problems.acknowledgments import admit_alerts, update_acknowledgments
 from brokers.problems.broker_problems import BrokerProblems, list_all_problems
-from brokers.problems.endings import explain_endings
-from brokers.problems.merge import is_recurrence
-from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.endings import STOPPAGES, explain_endings
+from brokers.problems.merge import is_recurrence, set_severity_and_status
+from brokers.problems.problem import AlertReport, Problem, ProblemStatus, StoredProblem
+from brokers.problems.records import describe_worst_symptom, open_records, reload_records, update_records
 from brokers.problems.substitutes import ALARMS, PUBLISHERS_BLOCKED
-from brokers.registry.slots import BATCH
+from brokers.registry.models import Broker
 from brokers.status.loss_evidence import ClusterHistory
 
 HISTORY_PART = "Problem history"
@@ -30,24 +35,17 @@ ACKNOWLEDGMENTS_PART = "Acknowledgments"
 GRACE_MS = 60_000
 # After a longer pause in tracking, the start of a new problem is unknown.
 _GAP_MS = 600_000
-# These sources follow the metrics. Their problems can flicker, and their text changes too often to store.
-_MEASURED = frozenset({Source.HEALTH, Source.ALERT})
+# After a longer pause, a problem that is still recorded as open may have ended and begun again.
+_UNSEEN_MS = 300_000
 
 
-class _Row(NamedTuple):
-    """The columns of an open occurrence that tracking compares."""
+class _Text(NamedTuple):
+    """The columns of an open occurrence that only the tracker compares."""
 
-    pk: int
-    source: str
-    severity: str
-    title: str
     detail: str
-    is_event: bool
+    error: str
     ending: str
     is_marked: bool
-    started_ms: int
-    missing_ms: int | None
-    acknowledged_ms: int | None
 
 
 def track_problems(now_ms: int) -> list[BrokerProblems]:
@@ -60,125 +58,179 @@ def track_problems(now_ms: int) -> list[BrokerProblems]:
 
 def record_broker_problems(listed: BrokerProblems, now_ms: int) -> None:
     """Notifications don't need the records, so a failure here doesn't reach the caller."""
-    run_part(HISTORY_PART, listed.facts.id, _Tracker(listed, now_ms).record, default=None)
+    run_part(HISTORY_PART, listed.facts.id, partial(_record, listed, now_ms), default=None)
     active = [problem for problem in listed.problems if problem.active]
     run_part(ACKNOWLEDGMENTS_PART, listed.facts.id, partial(update_acknowledgments, active, now_ms), default=None)
 
 
-class _Tracker:
-    """Compares a broker's problems with its open occurrences. Equal changes share one statement."""
+def _record(listed: BrokerProblems, now_ms: int) -> None:
+    broker_id = listed.facts.id
+    last = load_records(broker_id, [TRACKING_RECORD])[TRACKING_RECORD]
+    problems = _select_recorded_problems(listed.problems)
+    rows = Occurrence.objects.filter(broker_id=broker_id)
+    new = Tracker(problems, now_ms, listed).update(rows)
+    # A detector's first run finds what was there before.
+    started = DetectorRecord.objects.filter(broker_id=broker_id, first_checked_ms__gt=last.checked_ms or 0)
+    first_runs = set(started.values_list("detector", flat=True)) if new else set()
+    is_late = now_ms - (last.checked_ms or 0) > _GAP_MS
+    by_gap = defaultdict(list)
+    for problem in new:
+        by_gap[is_late or bool(problem.finding and problem.finding.detector in first_runs)].append(problem)
+    for after_gap, similar in by_gap.items():
+        open_records(similar, now_ms, after_gap=after_gap)
+    admit_alerts(problems, now_ms, after_gap=0 < last.began_ms < now_ms - _UNSEEN_MS)
+    checked_ms = now_ms if listed.is_complete else last.checked_ms
+    DetectorRecord.objects.filter(pk=last.pk).update(began_ms=now_ms, checked_ms=checked_ms)
 
-    def __init__(self, listed: BrokerProblems, now_ms: int) -> None:
-        self._listed = listed
-        self._broker_id = listed.facts.id
+
+def track_system_problems(kind: str, findings: Iterable[Finding], now_ms: int) -> None:
+    """Record the complete result of a self-check."""
+    problems = [build_system_problem(finding) for finding in findings]
+    new = Tracker(problems, now_ms).update(Occurrence.objects.filter(broker=None, kind=kind))
+    open_records(new, now_ms, after_gap=False)
+
+
+def build_system_problem(finding: Finding) -> Problem:
+    problem = Problem(finding.get_identity(0), Broker(name="Warren"), replace(finding, detector=SYSTEM))
+    set_severity_and_status(problem)
+    return problem
+
+
+class Tracker:
+    """Compares problems with their open records. Equal changes share one statement."""
+
+    def __init__(self, problems: Sequence[Problem], now_ms: int, listed: BrokerProblems | None = None) -> None:
+        """`listed` is None for system problems."""
+        self._problems = problems
         self._now_ms = now_ms
+        self._listed = listed
+        self._unrecorded = {problem.fault: problem for problem in problems}
         self._changes: dict[tuple[tuple[str, object], ...], list[int]] = defaultdict(list)
+        self._changed: list[Problem] = []
         self._ended: dict[int, list[int]] = defaultdict(list)
 
-    def record(self) -> None:
-        tracked = load_records(self._broker_id, [TRACKING_RECORD])[TRACKING_RECORD]
-        unstored = _select_recorded_problems(self._listed.problems)
-        rows = Occurrence.objects.filter(broker_id=self._broker_id, ended_ms=None)
-        for values in rows.values_list("kind", "vhost", "name", "code", *_Row._fields):
-            fault = ProblemIdentity(self._broker_id, *values[:4])
-            row = _Row._make(values[4:])
-            problem = unstored.get(fault)
-            if problem is None:
-                self._track_missing(fault, row)
-            elif ending := _get_expected_ending(problem, row):
-                self._change(row, ended_ms=self._now_ms, ending=ending)
-            elif is_recurrence(problem, row.started_ms):
-                self._change(row, ended_ms=self._now_ms, ending="It happened again, which is a new problem.")
-            else:
-                self._track_open(unstored.pop(fault), row)
+    def update(self, records: QuerySet[Occurrence]) -> list[Problem]:
+        """Change and end the open records, and return the problems that need a new one."""
+        fields = [name for name in StoredProblem._fields if name != "queues"]
+        rows = records.filter(ended_ms=None).values_list(*ProblemIdentity._fields, *_Text._fields, *fields)
+        for broker_id, *values in rows:
+            with isolate_row(f"Problem {values[8]}"):
+                fault = ProblemIdentity(broker_id or 0, *values[:4])
+                self._track(fault, StoredProblem(*values[8:]), _Text(*values[4:8]))
         for changes, ids in self._changes.items():
-            update_problem_records(ids, **dict(changes))
+            update_records(ids, **dict(changes))
+        reload_records(self._changed)
         for ended_ms, ids in self._ended.items():
-            self._end(ids, ended_ms)
-        if new := [one for one in unstored.values() if one.status is not ProblemStatus.EXPECTED]:
-            self._create(new, tracked.checked_ms or 0)
-        if self._listed.is_complete:
-            DetectorRecord.objects.filter(pk=tracked.pk).update(checked_ms=self._now_ms)
+            endings = explain_endings(self._listed.facts.id, ids, self._problems, ended_ms) if self._listed else {}
+            for ending, own in endings.items():
+                update_records(own, ending=ending)
+            update_records(ids, ended_ms=ended_ms)
+        # A problem that was loaded with its record has just been ended by another process.
+        return [one for one in self._unrecorded.values() if not one.stored and one.status is not ProblemStatus.EXPECTED]
 
-    def _change(self, row: _Row, **values: object) -> None:
-        self._changes[tuple(values.items())].append(row.pk)
+    def _track(self, fault: ProblemIdentity, row: StoredProblem, text: _Text) -> None:
+        problem = self._unrecorded.get(fault)
+        if problem is None:
+            self._track_missing(fault, row, text)
+        elif ending := _get_expected_ending(problem, row):
+            self._change(row, ended_ms=self._now_ms, ending=ending)
+        elif is_recurrence(problem, row.started_ms):
+            self._change(row, ended_ms=self._now_ms, ending="It happened again, which is a new problem.")
+        else:
+            del self._unrecorded[fault]
+            problem.stored = row
+            if changes := self._compare_state(problem, row, text) | self._compare_symptom(problem, row, text):
+                self._change(row, **changes)
+                self._changed.append(problem)
 
-    def _track_open(self, problem: Problem, row: _Row) -> None:
-        if row.missing_ms is not None:
-            self._change(row, missing_ms=None, ending="", is_marked=False)
-        if row.acknowledged_ms is not None:
-            self._change(row, confirmed_ms=self._now_ms)
-        verdict = problem.finding.verdict if problem.finding else None
-        if verdict and not verdict.is_question and not row.is_marked:
+    def _change(self, row: StoredProblem, **values: object) -> None:
+        self._changes[tuple(values.items())].append(row.id)
+
+    def _compare_state(self, problem: Problem, row: StoredProblem, text: _Text) -> dict[str, object]:
+        changes: dict[str, object] = {}
+        finding = problem.finding
+        if finding or any(_is_recorded(alert) and alert.state != AlertPhase.RECOVERING for alert in problem.alerts):
+            if row.missing_ms is not None:
+                changes |= {"missing_ms": None, "ending": "", "is_marked": False}
+        elif row.missing_ms is None and self._has_checked(row):
+            # The problem stays open while its alerts recover, but this is when it will have ended.
+            changes["missing_ms"] = self._now_ms
+        verdict = finding.verdict if finding else None
+        if verdict and not verdict.is_question and not text.is_marked:
             # An alert keeps the problem open, but the detected fault's notification ends.
-            self._change(row, ending=verdict.note, is_marked=True)
-        elif problem.finding and not verdict and row.is_marked:
+            changes |= {"ending": verdict.note, "is_marked": True}
+        elif finding and not verdict and text.is_marked:
             # The mark was undone, or the fault has exceeded it.
-            self._change(row, ending="", is_marked=False)
-        if (total := _describe_total(problem)) not in {"", row.detail}:
-            self._change(row, detail=total)
-        text = _get_stored_text(problem)
-        shown = (problem.severity, problem.title, text.get("detail"))
-        has_new_text = text and shown != (row.severity, row.title, row.detail)
-        if has_new_text or RANKS[problem.severity] < RANKS[row.severity]:
-            self._change(row, severity=problem.severity.value, title=problem.title, source=problem.source, **text)
+            changes |= {"ending": "", "is_marked": False}
+        if not row.needs_action and not problem.is_recommendation:
+            changes["needs_action"] = True
+        return changes
 
-    def _track_missing(self, fault: ProblemIdentity, row: _Row) -> None:
-        if row.is_event or row.source not in _MEASURED:
-            if fault not in self._detected:
-                self._ended[self._now_ms].append(row.pk)
-                if row.is_event and not row.ending:
-                    self._change(row, ending="Nobody acknowledged it.")
-        elif not self._listed.is_complete:
+    def _compare_symptom(self, problem: Problem, row: StoredProblem, text: _Text) -> dict[str, object]:
+        changes: dict[str, object] = {}
+        symptom = problem.finding.title if problem.finding else ""
+        if symptom != row.symptom and (symptom or (problem.alerts and self._has_checked(row))):
+            changes |= {"symptom": symptom, "detected_ms": self._now_ms}
+        if (total := _describe_total(problem)) not in {"", text.detail}:
+            changes["detail"] = total
+        worst = describe_worst_symptom(problem, self._now_ms)
+        shown = (problem.severity, problem.title, worst.get("detail"), worst.get("error"))
+        has_new_text = "detail" in worst and shown != (row.severity, row.title, text.detail, text.error)
+        has_stopped = "symptom" in changes and problem.failed_health_check in STOPPAGES and not problem.alert
+        if has_new_text or RANKS[problem.severity] < RANKS[row.severity] + has_stopped:
+            changes |= worst
+        return changes
+
+    def _track_missing(self, fault: ProblemIdentity, row: StoredProblem, text: _Text) -> None:
+        if not self._has_checked(row):
             return
-        elif row.missing_ms is None:
-            self._change(row, missing_ms=self._now_ms)
-        # In a failover, RabbitMQ can report a consumer that has long been gone.
-        elif abs(self._now_ms - row.missing_ms) >= GRACE_MS and not (fault.code == BACKLOG and self._is_failover):
-            self._ended[row.missing_ms].append(row.pk)
+        if row.is_measured or (row.source == SYSTEM and row.needs_action):
+            if row.missing_ms is None:
+                self._change(row, missing_ms=self._now_ms)
+            # In a failover, RabbitMQ can report a consumer that has long been gone.
+            elif abs(self._now_ms - row.missing_ms) >= GRACE_MS and not (fault.code == BACKLOG and self._is_failover):
+                self._ended[row.missing_ms].append(row.id)
+        elif fault not in self._detected:
+            self._ended[self._now_ms].append(row.id)
+            if row.is_event and not text.ending:
+                self._change(row, ending="Nobody acknowledged it.")
+
+    def _has_checked(self, row: StoredProblem) -> bool:
+        return self._listed is None or self._listed.has_checked(row)
 
     @cached_property
     def _is_failover(self) -> bool:
-        snapshot = self._listed.facts.snapshot
+        snapshot = self._listed.facts.snapshot if self._listed else None
         return snapshot is not None and snapshot.at_ms < ClusterHistory(snapshot).settled_ms
 
     @cached_property
     def _detected(self) -> set[ProblemIdentity]:
-        """Includes what the list lacks: accepted risks, and findings that were stored after it was loaded."""
-        return {finding.get_identity(self._broker_id) for finding in get_current_findings(self._broker_id).findings}
-
-    def _end(self, ids: Sequence[int], ended_ms: int) -> None:
-        current = _select_recorded_problems(self._listed.problems).values()
-        for ending, own in explain_endings(self._broker_id, ids, current, ended_ms).items():
-            update_problem_records(own, ending=ending)
-        update_problem_records(ids, ended_ms=ended_ms)
-
-    def _create(self, problems: Iterable[Problem], tracked_ms: int) -> None:
-        after_gap = self._now_ms - tracked_ms > _GAP_MS
-        records = DetectorRecord.objects.filter(broker_id=self._broker_id, first_checked_ms__gt=tracked_ms)
-        first_runs = set(records.values_list("detector", flat=True))
-        new = []
-        for problem in problems:
-            is_first_run = problem.finding is not None and problem.finding.detector in first_runs
-            # A problem that was loaded with its occurrence has just been ended by another process.
-            if problem.stored is None:
-                new.append(build_problem_record(problem, self._now_ms, after_gap=after_gap or is_first_run))
-        Occurrence.objects.bulk_create(new, ignore_conflicts=True, batch_size=BATCH)
+        """Includes the findings that were stored after the list was loaded."""
+        if self._listed is None:
+            return set()
+        broker_id = self._listed.facts.id
+        return {finding.get_identity(broker_id) for finding in get_current_findings(broker_id).findings}
 
 
-def _select_recorded_problems(problems: Iterable[Problem]) -> dict[ProblemIdentity, Problem]:
+def _select_recorded_problems(problems: Iterable[Problem]) -> list[Problem]:
     selected = {}
     for problem in problems:
-        if problem.finding or any(not alert.is_pending for alert in problem.alerts):
+        if problem.finding or any(map(_is_recorded, problem.alerts)):
             selected[problem.fault] = problem
         if problem.finding and problem.finding.code in ALARMS:
             # Users who can't see nodes get this problem instead of the alarm.
-            fault = PUBLISHERS_BLOCKED.get_identity(problem.broker.pk)
-            selected[fault] = Problem(fault, problem.broker, severity=Severity.CRITICAL, title=PUBLISHERS_BLOCKED.title)
-    return selected
+            blocked = Problem(PUBLISHERS_BLOCKED.get_identity(problem.broker.pk), problem.broker, PUBLISHERS_BLOCKED)
+            set_severity_and_status(blocked)
+            selected[blocked.fault] = blocked
+    return list(selected.values())
 
 
-def _get_expected_ending(problem: Problem, row: _Row) -> str:
+def _is_recorded(alert: AlertReport) -> bool:
+    """A pending alert has a record only if it was acknowledged."""
+    return bool(alert.occurrence_id) or not alert.is_pending
+
+
+def _get_expected_ending(problem: Problem, row: StoredProblem) -> str:
     """Return why an occurrence ends although its fault continues, or ""."""
     verdict = problem.finding.verdict if problem.finding else None
     if verdict is None or problem.notifying or (verdict.is_question and row.severity == Severity.NOTICE):
@@ -193,37 +245,3 @@ def _describe_total(problem: Problem) -> str:
         return ""
     count = round(finding.messages, 2 - len(str(finding.messages)))
     return f"About {format_quantity(count, 'message')} failed." if finding.severity is not Severity.NOTICE else ""
-
-
-def _get_stored_text(problem: Problem) -> dict[str, object]:
-    finding = problem.finding
-    if finding is None or (problem.source in _MEASURED and not finding.is_event):
-        return {}
-    return {name: getattr(finding, name) for name in ("detail", "advice", "links", "queues", "caused_by", "is_event")}
-
-
-def build_problem_record(problem: Problem, now_ms: int, *, after_gap: bool) -> Occurrence:
-    """Return an unsaved database record for a problem.
-
-    Set `after_gap` if monitoring has just resumed after an interruption. The record then notes that the problem may
-    have started before it was detected.
-    """
-    return Occurrence.from_identity(
-        problem.fault,
-        source=problem.source,
-        severity=problem.severity.value,
-        title=problem.title,
-        started_ms=problem.since_ms or now_ms,
-        started_before=after_gap and problem.since_ms is None,
-        **_get_stored_text(problem),
-    )
-
-
-def update_problem_records(ids: Sequence[int], **values: object) -> None:
-    """Update the given problem records with `values`, skipping problems that are already resolved.
-
-    The update runs in batches, because SQLite limits the number of parameters in a query.
-    """
-    remaining = iter(ids)
-    while batch := list(islice(remaining, BATCH)):
-        Occurrence.objects.filter(pk__in=batch, ended_ms=None).update(**values)

@@ -21,12 +21,10 @@ from brokers.findings.models import Occurrence
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.optional_text import OptionalText
-from brokers.problems.problem import AlertReport, Problem, ProblemStatus
+from brokers.problems.problem import THRESHOLD_METRICS, AlertReport, Problem, ProblemStatus
 from brokers.status.broker_facts import BrokerFacts
 from brokers.status.nodes import build_node_name_shortener
 
-# A health check's text doesn't say which threshold an alert on these metrics has crossed.
-_THRESHOLD_METRICS = frozenset({"ready", "total", "growth", "time_lag", "drain_time", "failure_ratio"})
 _BROKER_PAGES: dict[str, str] = {Code.PROBE_FAILED: "pages:flow_probe", Code.ADDED_TWICE: "pages:broker"}
 
 
@@ -44,14 +42,12 @@ def describe_problem(facts: BrokerFacts, problem: Problem, occurrence: Occurrenc
     title, detail = describe_detection(facts, problem)
     if alert is None:
         return title, detail
-    is_threshold = alert.rule.measure in _THRESHOLD_METRICS
-    if is_threshold and problem.detection and problem.finding.severity == alert.severity:
-        # The threshold is only a symptom of what Warren detected.
+    if problem.is_named_by_finding:
         detail += f" The rule “{alert.rule.name}” is firing."
     else:
         detail = detail if title.casefold() in problem.title.casefold() else f"{title}. {detail}"
         title = problem.title
-    if is_threshold or alert.missing:
+    if alert.rule.measure in THRESHOLD_METRICS or alert.missing:
         detail += f" {_describe_alert(facts, problem, alert, known=f'{title} {detail}')}"
     return title, detail.strip()
 

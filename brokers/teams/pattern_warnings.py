@@ -5,7 +5,7 @@ from difflib import get_close_matches
 
 from brokers.core.units.patterns import explain_pattern_mistake
 from brokers.findings.codes import Code
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, PURGED
 from brokers.findings.models import Occurrence, Source
 from brokers.registry.models import Broker
@@ -29,7 +29,7 @@ def list_expectation_warnings(patterns: Sequence[ExpectedDocument]) -> list[str]
     detected = Occurrence.objects.filter(broker__in=Broker.objects.all(), ended_ms=None).exclude(source=Source.ALERT)
     known = {code.value for code in Code} | {"unroutable", PURGED, DELETED_WITH_MESSAGES, *LOSS_CODES.values()}
     known |= set(detected.values_list("code", flat=True).distinct()) - {BACKLOG}
-    known |= set(Expectation.objects.values_list("code", flat=True).distinct())
+    known |= set(Silence.expectations.values_list("fault", flat=True).distinct())
     warnings = []
     for pattern in patterns:
         if pattern.problem not in known:

@@ -17,7 +17,7 @@ django.setup()
 from django.db.backends.signals import connection_created  # noqa: E402 - settings come first
 
 from brokers.notifications import delivery  # noqa: E402 - as above
-from brokers.notifications.compose import create_due_notifications  # noqa: E402 - as above
+from tests.support.warren.notifying import queue_notifications  # noqa: E402 - as above
 
 
 def main(kills: int) -> None:
@@ -44,7 +44,7 @@ def main(kills: int) -> None:
                     delivery.courier.start_due_deliveries()
                     delivery.courier.join()
                 else:
-                    create_due_notifications()
+                    queue_notifications()
         os.close(step)
         for _ in range(chance.randrange(5, 200)):
             assert os.read(steps, 1), "It ended by itself."

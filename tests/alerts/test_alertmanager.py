@@ -13,7 +13,6 @@ import requests
 from brokers.alerts.models import Alert, Channel, Notification, Recipient, Rule
 from brokers.notifications.channels import services
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_due_notifications, send_test
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
@@ -23,6 +22,7 @@ from tests.support.builders import make_broker
 from tests.support.installs.downloads import UNAVAILABLE
 from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import free_port
+from tests.support.warren.notifying import queue_notifications
 
 PROGRAM = shutil.which("prometheus-alertmanager")
 pytestmark = [
@@ -96,7 +96,7 @@ def test_alerts_fire_and_resolve_in_alertmanager(alertmanager: str, receiver: Re
         last = receiver.requests[-1:]
         return {(one["status"], one["labels"]["object"]) for body in last for one in body.json["alerts"]}
 
-    create_due_notifications()
+    queue_notifications()
     send_due_notifications(channel.pk)
     wait_until(lambda: get_last_notified() == {("firing", "a"), ("firing", "b")}, 30, "both fire")
     held = requests.get(f"{alertmanager}/api/v2/alerts", timeout=scale_timeout(5)).json()
@@ -106,7 +106,7 @@ def test_alerts_fire_and_resolve_in_alertmanager(alertmanager: str, receiver: Re
     )
 
     end_alerts(*alerts, at_ms=time.time_ns() // 1_000_000)
-    create_due_notifications()
+    queue_notifications()
     send_due_notifications(channel.pk)
     wait_until(lambda: get_last_notified() == {("resolved", "a"), ("resolved", "b")}, 30, "both are over")
     assert send_test(channel).detail == f"{alertmanager.removeprefix('http://')} returned 200 OK."
@@ -114,7 +114,7 @@ def test_alerts_fire_and_resolve_in_alertmanager(alertmanager: str, receiver: Re
 
 def deliver(channel: Channel, alertmanager: str) -> dict[str, dict[str, str]]:
     """Send what is due, repeat what is firing, and return the labels of Alertmanager's active alerts by object."""
-    create_due_notifications()
+    queue_notifications()
     Notification.objects.exclude(next_try_ms=None).update(next_try_ms=0)
     send_due_notifications(channel.pk)
     active = requests.get(f"{alertmanager}/api/v2/alerts", timeout=scale_timeout(5)).json()

@@ -11,14 +11,13 @@ import requests
 
 from brokers.alerts.models import Channel, Notification, Rule
 from brokers.core.clock import now_ms
-from brokers.findings.models import SystemProblem
+from brokers.findings.system import SystemKind
 from brokers.notifications.channels import services
 from brokers.notifications.channels.apprise import transport
 from brokers.notifications.channels.apprise.services import SERVICES, get_service_scheme
 from brokers.notifications.channels.apprise.settings import Service
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.form import FormError
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import attempt_delivery, send_due_notifications
 from brokers.notifications.message import Message
 from brokers.registry.models import Broker
@@ -26,6 +25,7 @@ from dashboard.problems.system.self_check import check_faults
 from tests.alerts.rows import end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases
+from tests.support.warren.notifying import queue_notifications
 
 pytestmark = pytest.mark.django_db
 MINUTE = 60_000
@@ -172,7 +172,7 @@ def pager(caught: CapturedRequests) -> Channel:
 def deliver_events(pager: Channel, caught: CapturedRequests, at_ms: int) -> list[tuple[str, str]]:
     """Compose and deliver notifications at `at_ms`, and return each PagerDuty action and dedup key."""
     caught.clear()
-    create_due_notifications(at_ms)
+    queue_notifications(at_ms)
     Notification.objects.exclude(next_try_ms=None).update(next_try_ms=at_ms - 60 * MINUTE)
     send_due_notifications(pager.pk)
     return [(one["event_action"], one["dedup_key"]) for one in (json.loads(body) for _, body in caught)]
@@ -200,7 +200,7 @@ def test_repeated_channel_failure_opens_a_new_incident(caught: CapturedRequests,
     for at_ms in (now - 30 * MINUTE, now):
         for minute, since_ms in enumerate([at_ms - 9 * MINUTE, None, None]):
             Channel.objects.filter(pk=mail.pk).update(failing_since_ms=since_ms)
-            check_faults(SystemProblem.Kind.CHANNEL, at_ms + minute * MINUTE)
+            check_faults(SystemKind.CHANNEL, at_ms + minute * MINUTE)
         opened += deliver_events(pager, caught, at_ms)
     assert [action for action, _ in opened] == ["trigger", "resolve"] * 2
     assert opened[0][1] == opened[1][1] != opened[2][1]

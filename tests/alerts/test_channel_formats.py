@@ -16,13 +16,13 @@ from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.channels.alertmanager.transport import build_alerts
 from brokers.notifications.channels.form import FormError
 from brokers.notifications.channels.webhook.template import render_body
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import attempt_delivery, send_due_notifications, send_test
 from brokers.notifications.message import Message
 from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver, mail_receiver, status
 from tests.alerts.rows import make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
+from tests.support.warren.notifying import queue_notifications
 
 pytestmark = pytest.mark.django_db
 NAME = "<!channel> & <https://example.org|Büro>"
@@ -133,7 +133,7 @@ def test_webhook_gets_the_labels_of_each_object_and_the_shared_ones() -> None:
             make_webhook("default", default.url, fallback=True),
             make_webhook("custom", custom.url, fallback=True, settings={"template": template}),
         ]
-        create_due_notifications()
+        queue_notifications()
         for channel in channels:
             send_due_notifications(channel.pk)
     [payload] = (request.json for request in default.requests)

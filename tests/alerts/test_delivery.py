@@ -13,7 +13,6 @@ from brokers.alerts.models import Attempt, Channel, Notification
 from brokers.core.clock import now_ms
 from brokers.notifications.channels import services
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import (
     DeliveryThreads,
     compute_backoff_ms,
@@ -28,6 +27,7 @@ from tests.support.builders import make_broker
 from tests.support.clock import Clock
 from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
+from tests.support.warren.notifying import queue_notifications
 
 pytestmark = pytest.mark.gate
 
@@ -148,7 +148,7 @@ def test_delivery_honors_the_retry_after_header(clock: Clock, receiver: Receiver
 def deliver_until(channel: Channel, clock: Clock, until_ms: int) -> None:
     """Compose and deliver due notifications until `until_ms`."""
     while clock.now_ms < until_ms:
-        create_due_notifications(clock.now_ms)
+        queue_notifications(clock.now_ms)
         send_due_notifications(channel.pk)
         waiting = Notification.objects.filter(next_try_ms__gt=clock.now_ms).order_by("next_try_ms")
         clock.now_ms = min(
@@ -240,7 +240,7 @@ def test_email_is_retried_only_for_failed_recipients(clock: Clock, mailbox: Mail
     make_alerts(rule, shop, "orders")
     mailbox.refuse["bob@b"] = "450 Greylisted"
     clock.now_ms += 20 * SECOND
-    create_due_notifications(clock.now_ms)
+    queue_notifications(clock.now_ms)
     assert deliver_by_mail(channel, mailbox) == [("Warning", ["ann@a"])]
     channel.refresh_from_db()
     assert channel.last_error.endswith("accepted the message, but not for bob@b (450 Greylisted).")
@@ -262,11 +262,11 @@ def test_refused_recipient_does_not_block_others(clock: Clock, mailbox: Mailbox)
     alerts = make_alerts(rule, shop, "orders")
     mailbox.refuse["bob@b"] = "452 Mailbox full"
     clock.now_ms += 20 * SECOND
-    create_due_notifications(clock.now_ms)
+    queue_notifications(clock.now_ms)
     assert deliver_by_mail(channel, mailbox) == [("Warning", ["ann@a"])]
     end_alerts(*alerts, at_ms=clock.now_ms)
     clock.now_ms += 10 * SECOND
-    create_due_notifications(clock.now_ms)
+    queue_notifications(clock.now_ms)
     assert deliver_by_mail(channel, mailbox) == [("Resolved", ["ann@a"])]
     mailbox.refuse.clear()
     clock.now_ms += MINUTE
@@ -283,7 +283,7 @@ def test_full_mailbox_is_retried_for_one_day(clock: Clock, mailbox: Mailbox) -> 
     make_alerts(make_rule(), make_broker("shop"), "orders")
     mailbox.refuse["bob@b"] = "452 Mailbox full"
     clock.now_ms += 20 * SECOND
-    create_due_notifications(clock.now_ms)
+    queue_notifications(clock.now_ms)
     one = Notification.objects.get()
     while one.next_try_ms is not None:
         clock.now_ms = one.next_try_ms
@@ -299,7 +299,7 @@ def test_firing_alerts_are_resent_to_alertmanager(clock: Clock, receiver: Receiv
     channel = services.create_channel("prometheus", "alertmanager", {"url": url}, fallback=True)
     first, second = make_alerts(make_rule(), make_broker(), "a", "b")
     clock.now_ms = NOW + 20 * SECOND
-    create_due_notifications(clock.now_ms)
+    queue_notifications(clock.now_ms)
 
     def deliver_and_list_objects() -> list[str]:
         send_due_notifications(channel.pk)
@@ -316,7 +316,7 @@ def test_firing_alerts_are_resent_to_alertmanager(clock: Clock, receiver: Receiv
     clock.now_ms += MINUTE
     assert deliver_and_list_objects() == ["b"]
     end_alerts(second, at_ms=clock.now_ms)
-    create_due_notifications(clock.now_ms)
+    queue_notifications(clock.now_ms)
     assert deliver_and_list_objects() == ["a", "b"]
     clock.now_ms += MINUTE
     send_due_notifications(channel.pk)

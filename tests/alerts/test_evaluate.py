@@ -2,16 +2,14 @@
 
 import pytest
 
-from brokers.alerts import silences
 from brokers.alerts.backtest import run_backtest
 from brokers.alerts.evaluation.evaluate import evaluate_rules
-from brokers.alerts.models import Alert, AlertPhase, Rule, Silence, Watch
+from brokers.alerts.models import Alert, AlertPhase, Rule, Watch
 from brokers.alerts.rules import rule_storage
 from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.rules.selection import RuleMatchCache, RuleScope, find_matching_object_ids
 from brokers.alerts.text.words import get_ending
 from brokers.alerts.values.current_values import refresh_alert_values
-from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState
 from brokers.registry import slots
@@ -260,18 +258,17 @@ def test_alert_resolves_when_its_queue_no_longer_matches() -> None:
     assert (alert.state, alert.ended_by) == (AlertPhase.ENDED, "rule")
 
 
-def test_renaming_a_broker_updates_rules_and_silences() -> None:
+def test_renaming_a_broker_updates_rules() -> None:
     broker = make_broker("prod")
     declare(broker, ["orders"])
     named, other = make_rule(above=100, broker="prod"), make_rule(name="Other", above=100, broker="pr*")
-    silences.create_silence(reason="Known", ends_ms=now_ms() + 60_000, by_whom="ann", broker="prod")
     poll(broker, 0, ready=[200])
     evaluate_rules(broker.id)
     broker.name = "live"
     broker.save()
-    rule_storage.rename_broker_in_rules_and_silences(broker, "prod")
+    rule_storage.rename_broker_in_rules(broker, "prod")
     assert {alert.rule: alert.state for alert in Alert.objects.all()} == {named: "firing", other: "ended"}
-    assert Rule.objects.get(pk=named.pk).broker == Silence.objects.get().broker == "live"
+    assert Rule.objects.get(pk=named.pk).broker == "live"
 
 
 def test_rules_notice_added_and_deleted_queues() -> None:

@@ -5,12 +5,12 @@ from collections.abc import Callable
 import pytest
 
 from brokers.alerts.models import Channel, Notification, Recipient
-from brokers.findings.models import SystemProblem
+from brokers.findings.system import SystemKind
 from brokers.notifications.channels import services
-from brokers.notifications.compose import create_due_notifications
 from dashboard.problems.system.self_check import check_faults
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
+from tests.support.warren.notifying import queue_notifications
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 SECOND, MINUTE = 1000, 60_000
@@ -19,8 +19,8 @@ SECOND, MINUTE = 1000, 60_000
 def notify(at_ms: int) -> int:
     """Return the number of new notifications about alerts and failing channels."""
     before = Notification.objects.count()
-    create_due_notifications(at_ms)
-    check_faults(SystemProblem.Kind.CHANNEL, at_ms)
+    queue_notifications(at_ms)
+    check_faults(SystemKind.CHANNEL, at_ms)
     return Notification.objects.count() - before
 
 

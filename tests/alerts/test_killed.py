@@ -12,11 +12,11 @@ from django.db import connection
 
 from brokers.alerts.models import Alert, Notification
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_due_notifications
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
+from tests.support.warren.notifying import queue_notifications
 
 KILLS = int(os.environ.get("WARREN_TEST_KILLS", "12"))
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(120 + 20 * KILLS), pytest.mark.django_db(transaction=True)]
@@ -46,7 +46,7 @@ def test_each_alert_is_delivered_despite_killed_processes(settings: Any, tmp_pat
         subprocess.run(killing, cwd=ROOT, env=environment, check=True)
         by_killed = len(receiver.requests)
         Notification.objects.update(claimed_until_ms=0)
-        create_due_notifications()
+        queue_notifications()
         send_due_notifications(channel.pk)
     keys = {one.headers["Idempotency-Key"]: one.json["rule"] for one in receiver.requests}
     assert sorted(keys.values()) == names

@@ -6,9 +6,9 @@ from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
 from brokers.alerts.models import Alert, Channel, Notification
-from brokers.notifications.compose import create_due_notifications
 from tests.alerts.rows import NOW, end_alerts, list_notifications
 from tests.install.backup.conftest import use_database
+from tests.support.warren.notifying import queue_notifications
 
 MINUTE = 60_000
 
@@ -81,9 +81,9 @@ def test_upgrade_adopts_ungrouped_notifications_and_forgets_failed_tests(tmp_pat
         store_failed_deliveries(apps)
         call_command("migrate", verbosity=0)
         assert Channel.objects.get(failing_since_ms=None).name == "chat"
-        assert [create_due_notifications(NOW + minute * MINUTE) for minute in (1, 7)] == [0, 0]
+        assert [queue_notifications(NOW + minute * MINUTE) for minute in (1, 7)] == [0, 0]
         end_alerts(*Alert.objects.all(), at_ms=NOW + 8 * MINUTE)
-        create_due_notifications(NOW + 8 * MINUTE)
+        queue_notifications(NOW + 8 * MINUTE)
         resolved = Notification.objects.filter(kind="resolved", outcome="due")
         assert {one.channel.name: set(one.message["incidents"]) for one in resolved} == {
             "chat": {"Long on shop", "second"},
@@ -97,11 +97,11 @@ def test_open_alerts_continue_after_the_upgrade(tmp_path, django_db_blocker):
         store_notified_alerts(migrate_alerts_to("0008_silence_kind"))
         call_command("migrate", verbosity=0)
         assert not Channel.objects.filter(problems=True).exists()
-        assert [create_due_notifications(NOW + minute * MINUTE) for minute in (14, 15)] == [0, 1]
+        assert [queue_notifications(NOW + minute * MINUTE) for minute in (14, 15)] == [0, 1]
         assert list_notifications()[-1] == ("pager", "firing", 1)
         [escalation] = Notification.objects.latest("pk").message["incidents"]
         end_alerts(*Alert.objects.all(), at_ms=NOW + 16 * MINUTE)
-        create_due_notifications(NOW + 16 * MINUTE)
+        queue_notifications(NOW + 16 * MINUTE)
         resolved = Notification.objects.filter(kind="resolved")
         assert {one.channel.name: set(one.message["incidents"]) for one in resolved} == {
             "chat": {"Long on shop", "second"},

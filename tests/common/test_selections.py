@@ -7,9 +7,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from brokers.alerts.models import Silence
 from brokers.alerts.silences import BrokerSilences
 from brokers.core import clock
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail

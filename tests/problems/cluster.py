@@ -4,15 +4,14 @@ from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Notification
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.message import Message, deserialize_notification
-from brokers.problems.tracking import track_problems
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.teams.models import Team
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
 from tests.alerts.rows import make_webhook
 from tests.support.builders import EVERYTHING, SnapshotObject, append_snapshot, make_broker, snapshot_queue
 from tests.support.warren.detectors import detect_problems
+from tests.support.warren.notifying import queue_notifications
 
 # A queue's name starts with its team and ends with its node.
 QUEUES = ("pay.a", "pay.b", "ship.a", "ship.b", "other.a")
@@ -56,7 +55,7 @@ class Cluster:
         append_snapshot(self.broker, objects, at_ms=self.clock.now_ms, cadence_ms=step * 1000)
         evaluate_rules(self.broker.pk)
         detect_problems(self.broker)
-        create_due_notifications(problems=track_problems(self.clock.now_ms))
+        queue_notifications(self.clock.now_ms)
 
     def run_for_titles(self, seconds: int, step: int = 30) -> dict[str, list[str]]:
         return {name: [one.title for one in own] for name, own in self.run(seconds, step).items()}

@@ -7,11 +7,12 @@ import pytest
 from django.test import Client
 
 from brokers.alerts.evaluation.evaluate import evaluate_rules
-from brokers.alerts.models import Alert, AlertPhase, Channel, Silence
-from brokers.alerts.silences import is_alert_matched_by_silence
+from brokers.alerts.models import Alert, AlertPhase, Channel
+from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.alerts.silences import BrokerSilences
 from brokers.core.clock import now_ms
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
-from brokers.notifications.compose import create_due_notifications
 from brokers.problems.links import get_problem_url
 from brokers.problems.tracking import track_problems
 from brokers.registry.details import QueueDetail
@@ -26,6 +27,7 @@ from tests.problems.support import (
     store_poll,
 )
 from tests.support.builders import make_user, snapshot_queue
+from tests.support.warren.notifying import queue_notifications
 from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -37,12 +39,18 @@ def mara() -> Client:
     return signed_in(make_user("mara", Role.OPERATOR))
 
 
+def is_matched(silence, alert) -> bool:
+    return bool(
+        BrokerSilences([silence], alert.broker).find_silences_for_problem(get_problem_identity_for_alert(alert))
+    )
+
+
 def notify(minutes: int = 1) -> list[Alert]:
     """Return the alerts that are sent after some minutes."""
     if not Channel.objects.exists():
         make_webhook(fallback=True)
     at_ms = now_ms() + minutes * 60_000
-    create_due_notifications(at_ms)
+    queue_notifications(at_ms)
     return list(Alert.objects.filter(recipients__sent_ms=at_ms))
 
 
@@ -134,7 +142,6 @@ def test_acknowledging_a_problem_leaves_suppressed_alerts_unacknowledged(mara: C
         "Node down on rabbit@one": "unacknowledged",
         "Slow on mail": "suppressed",
     }
-    assert Alert.objects.filter(rule=slow, acknowledged_ms=None).count() == 2
     text = Page.open(mara, "/problems", status="suppressed").text
     assert "Caused by “Node down”" in text
     assert "if it outlasts its cause" in text
@@ -155,11 +162,11 @@ def test_acknowledging_a_suppressed_alert_stops_its_escalation(mara: Client) -> 
 def test_silencing_a_problem_does_not_silence_more_severe_alerts(mara: Client) -> None:
     broker = store_poll(queue_without_consumers("a", "orders"))
     mara.post(f"{list_problem_rows()[0].url}/silence", SILENCE)
-    warning = fire_alert(make_rule("Slow"), broker, "a", "orders")
+    fire_alert(make_rule("Slow"), broker, "a", "orders")
     assert get_problem_statuses() == {"Slow on orders": "silenced"}
     critical = fire_alert(make_rule("Very slow", severity="critical"), broker, "a", "orders")
     assert get_problem_statuses() == {"Very slow on orders": "unacknowledged"}
-    assert [is_alert_matched_by_silence(Silence.objects.get(), alert) for alert in (warning, critical)] == [True, False]
+    assert notify() == [critical]
 
 
 @pytest.mark.parametrize("name", ["orders ", "  a[1]* \n"])
@@ -175,7 +182,7 @@ def test_silence_covers_only_one_problem_by_default(mara: Client, name: str) -> 
     assert re.search(r'name="scope" value="problem" checked', mara.get(url).text)
     assert mara.post(url, SILENCE).status_code == 302
     silence = Silence.objects.get()
-    assert [is_alert_matched_by_silence(silence, alert) for alert in alerts] == [True, False, False]
+    assert [is_matched(silence, alert) for alert in alerts] == [True, False, False]
     assert [title for title, status in get_problem_statuses().items() if status == "silenced"] == [f"Slow on {name}"]
     mara.post(f"/alerts/silences/{silence.pk}/end")
     assert "silenced" not in get_problem_statuses().values()
@@ -208,10 +215,10 @@ def test_silencing_a_queue_does_not_silence_an_exchange(mara: Client) -> None:
         Alert(rule=rule, broker=broker, kind=kind, vhost="a", object="orders", severity="warning")
         for kind in ("queue", "exchange")
     ]
-    assert [is_alert_matched_by_silence(silence, alert) for alert in alerts] == [True, False]
+    assert [is_matched(silence, alert) for alert in alerts] == [True, False]
     # Silences by pattern have no kind.
     silence.kind = ""
-    assert [is_alert_matched_by_silence(silence, alert) for alert in alerts] == [True, True]
+    assert [is_matched(silence, alert) for alert in alerts] == [True, True]
 
 
 def test_invalid_silence_shows_the_error_at_its_field(mara: Client) -> None:

@@ -21,7 +21,6 @@ from brokers.messages.jobs.replay.follow_up import check_replay
 from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, Target
 from brokers.messages.models import FailureGroup, Scan, ScanBaseline
 from brokers.notifications.channels.alertmanager.transport import build_alerts
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_due_notifications
 from brokers.notifications.message import deserialize_notification
 from brokers.problems.links import get_problem_url
@@ -40,6 +39,7 @@ from tests.support.messages.outcomes import Application, check_result, wait_for_
 from tests.support.messages.scans import run_scan_jobs, scan_queue, update_indexes
 from tests.support.waiting import wait_until
 from tests.support.warren.detectors import detect_problems, run_detector
+from tests.support.warren.notifying import queue_notifications
 from tests.support.warren.pages import Page, read_html, signed_in
 
 SEND_BACK = {"target": Target("own_queue")}
@@ -79,7 +79,7 @@ class Scene:
     def compose(self):
         self.ahead_ms += 61_000
         sync_failure_problems(self.broker.pk)
-        create_due_notifications(now_ms() + self.ahead_ms)
+        queue_notifications(now_ms() + self.ahead_ms)
         Notification.objects.update(created_ms=now_ms())
 
     def deliver(self):

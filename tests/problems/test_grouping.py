@@ -11,6 +11,7 @@ from brokers.registry.models import Broker
 from tests.problems.notifications.scene import build_finding
 from tests.problems.support import store_poll
 from tests.support.builders import snapshot_queue
+from tests.support.warren.notifying import store_occurrence
 
 START_MS = 1_000_000
 
@@ -67,7 +68,7 @@ def test_two_stops_of_one_application_keep_their_keys_while_queues_recover():
     problems = [build_problem("no_consumer", name, after_s) for name, after_s in starts.items()]
     for one in problems:
         one.fault = one.fault._replace(broker_id=broker.pk)
-        Occurrence.from_identity(one.fault, started_ms=one.since_ms).save()
+        store_occurrence(one.fault, started_ms=one.since_ms)
 
     def list_keys(remaining):
         Occurrence.objects.exclude(name__in=[one.fault.name for one in remaining]).update(ended_ms=5 * START_MS)

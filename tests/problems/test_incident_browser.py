@@ -21,8 +21,8 @@ ENVIRONMENT = {"WARREN_TRUSTED_ORIGINS": "http://warren.test", "WARREN_NOTIFY_NE
 # Runs the notifier as if the escalation delay had passed.
 ESCALATE = (
     "from brokers.alerts.models import Notification; from brokers.core.clock import now_ms;"
-    "from brokers.notifications.compose import create_due_notifications;"
-    "create_due_notifications(now_ms() + 2 * 3_600_000);"
+    "from tests.support.warren.notifying import queue_notifications;"
+    "queue_notifications(now_ms() + 2 * 3_600_000);"
     "print('escalations:', Notification.objects.filter(channel__name='managers').count())"
 )
 

@@ -10,7 +10,6 @@ from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.notifications.channels.alertmanager.transport import build_alerts
-from brokers.notifications.compose import create_due_notifications
 from brokers.polling.models import BrokerEvent
 from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team
@@ -20,6 +19,7 @@ from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster, create_teams
 from tests.support.builders import make_user
 from tests.support.warren.detectors import store_findings
+from tests.support.warren.notifying import queue_notifications
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
@@ -296,7 +296,7 @@ def test_problem_is_not_resolved_without_data_but_is_closed_with_its_broker(clus
     assert cluster.run(30) == {}
     for _ in range(3):
         clock.advance(600)
-        assert create_due_notifications() == 0
+        assert queue_notifications() == 0
     cluster.broker.delete()
     message = Channel.objects.get().notifications.get(kind="resolved").message
     assert message["lines"][0] == "pay.a on shop: the broker is no longer monitored"

@@ -8,6 +8,7 @@ import pika
 import pytest
 
 from brokers.core.clock import now_ms
+from brokers.findings.expected.models import Silence
 from brokers.findings.models import Occurrence
 from brokers.messages.content import grouping, reading
 from brokers.messages.content.models import FailureMapping, JobGrouping
@@ -157,7 +158,7 @@ def test_group_keeps_its_silence_when_its_source_becomes_known_and_then_ambiguou
     channel = scene.shop.channel
     fail_in_spring(scene)
     assert list(peek(scene)) == [("", "")]
-    FailureGroup.objects.update(silenced=True)
+    FailureGroup.objects.update(silence=Silence.objects.create(until="undone", created_ms=0))
     for subscriber, source in (("ship", "ship"), ("bill", "")):
         channel.queue_declare(subscriber)
         channel.queue_bind(subscriber, "amq.topic", "paid")
@@ -292,7 +293,7 @@ def fail_without_time(scene, *names):
 def test_new_job_name_inherits_no_silence(scene):
     fail_without_time(scene, "")
     peek(scene)
-    FailureGroup.objects.update(silenced=True)
+    FailureGroup.objects.update(silence=Silence.objects.create(until="undone", created_ms=0))
     fail_without_time(scene, "shop:refund")
     assert not peek(scene)["work", "shop:refund"].silenced
     assert len(scene.notify()) == 1

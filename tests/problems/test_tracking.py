@@ -30,11 +30,12 @@ HEALTHY = snapshot_queue("a", "orders", ready=0, unacked=0, consumers=1)
 
 def test_start_time_of_a_preexisting_problem_is_marked_inexact() -> None:
     broker, now = store_poll(queue_without_consumers("a", "old", 50), HEALTHY), now_ms()
+    first_ms = get_latest_snapshot(broker.pk).at_ms
     track_problems(now)
     store_poll(queue_without_consumers("a", "old", 50), queue_without_consumers("a", "orders"), broker=broker)
     track_problems(now + 15_000)
     starts = [(row.object, row.since_ms, row.since_before) for row in list_problem_rows()]
-    assert starts == [("old", now, True), ("orders", now + 15_000, False)]
+    assert starts == [("old", first_ms, True), ("orders", get_latest_snapshot(broker.pk).at_ms, False)]
 
 
 def test_recorded_problem_keeps_its_highest_severity() -> None:
@@ -80,7 +81,10 @@ def test_problem_is_not_resolved_while_its_broker_is_unreachable() -> None:
     PollState.objects.filter(broker=broker).update(failures=5, failing_since_ms=now)
     for later_ms in (1_000, 2 * GRACE_MS):
         track_problems(now + later_ms)
-    assert list(get_problem_statuses()) == ["Broker unreachable on "]
+    assert get_problem_statuses() == {
+        "Broker unreachable on ": "unacknowledged",
+        "No consumers on orders": "suppressed",
+    }
     assert Occurrence.objects.filter(ended_ms=None, missing_ms=None).count() == 2
     url = f"/brokers/{broker.pk}/problems/{Occurrence.objects.get(kind='queue').key}"
     text = Page.open(signed_in(make_user(None, Role.OPERATOR)), url).text
@@ -93,6 +97,7 @@ def test_notification_link_works_after_the_problem_is_resolved() -> None:
     evaluate_rules(broker.pk)
     url, client = get_alerts_url([Alert.objects.get()]), signed_in(make_user(None, Role.OPERATOR))
     assert "Threshold 100" in Page.open(client, url).text
+    track_problems(now_ms())
     Alert.objects.update(state=AlertPhase.ENDED, ended_ms=now_ms())
     now = now_ms()
     for later_ms in (0, GRACE_MS):

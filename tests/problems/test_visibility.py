@@ -6,10 +6,11 @@ from dataclasses import dataclass
 import pytest
 from django.test import Client
 
-from brokers.alerts.models import Alert, Rule, Silence
+from brokers.alerts.models import Rule
 from brokers.alerts.silences import create_silence
 from brokers.core.clock import now_ms
 from brokers.core.severity import Severity
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import DetectorRecord, Occurrence, Source
@@ -27,6 +28,7 @@ from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, queue_without_consumers, store_advice, store_poll
 from tests.support.builders import make_user
 from tests.support.warren.detectors import store_findings
+from tests.support.warren.notifying import store_occurrence
 from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -62,9 +64,7 @@ def shop() -> Shop:
     ]
     store_findings(broker, "permissions", *permissions)
     fault = ProblemIdentity(broker.pk, "queue", "hidden-vhost", "hidden-resolved", "x")
-    Occurrence.from_identity(
-        fault, source=Source.HEALTH, severity="notice", title=fault.name, started_ms=now, ended_ms=now
-    ).save()
+    store_occurrence(fault, source=Source.HEALTH, severity="notice", title=fault.name, started_ms=now, ended_ms=now)
     DetectorRecord.objects.filter(detector="advice").update(error="Vhost “hidden-vhost”: access refused.")
     for vhost in ("mine", "hidden-vhost"):
         Annotation.objects.create(at_ms=now - 90_000, text=f"v2 of {vhost}", kind="deploy", broker=broker, vhost=vhost)
@@ -72,7 +72,7 @@ def shop() -> Shop:
         reason="hidden",
         ends_ms=now + 60_000,
         by_whom="x",
-        broker="shop",
+        broker=broker,
         vhost="hidden-vhost",
         selection=NameSelection.from_fields("zzz"),
     )
@@ -114,7 +114,7 @@ def test_problems_in_other_vhosts_are_inaccessible(shop: Shop) -> None:
             assert shop.client.post(f"{url}/{action}", data).status_code == 404
         with pytest.raises(SubscriptionRefused):
             TOPICS["problem"].view(rights, {"broker": shop.broker.pk, "key": key}, dt.UTC, now_ms())
-    assert not Alert.objects.exclude(acknowledged_ms=None).exists()
+    assert not Occurrence.objects.exclude(acknowledged_ms=None).exists()
     assert Silence.objects.count() == 1
 
 

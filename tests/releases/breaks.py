@@ -202,5 +202,9 @@ BREAKS: tuple[Break, ...] = (
     Break("Erasing an archived message needs `last_copies`", unrecorded="No scenario erases a search result."),
     Break("`--expected-messages` also counts edited messages", unrecorded="No scenario discards an edit."),
     Break("Messages that could lose fields stay in their queue", unrecorded="Every scenario uses AMQP 0-9-1."),
+    Break("Editing a rule keeps its alerts", unrecorded="No scenario edits a rule that is firing."),
+    Break("A problem has one acknowledgment", unrecorded="No scenario has two alerts on one problem."),
+    Break("A silence belongs to its broker", unrecorded="No scenario removes a broker."),
+    Break("The live topic `alerts` sends the cells of `problems`", unrecorded="The cells of topics aren't recorded."),
     Break("Old page URLs no longer redirect", unrecorded="Page URLs aren't recorded."),
 )

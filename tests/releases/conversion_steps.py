@@ -15,9 +15,10 @@ from django.contrib.sessions.backends.db import SessionStore
 from django.db import connection
 
 from brokers.alerts.evaluation.memory import decode_evaluation_state
-from brokers.alerts.models import Channel, Rule, Silence, Watch
+from brokers.alerts.models import Channel, Rule, Watch
 from brokers.core import clock
 from brokers.findings.expected.cache import list_queues_with_expected_drops
+from brokers.findings.expected.models import Silence
 from brokers.findings.models import DetectorRecord, Occurrence
 from brokers.findings.storage import load_findings
 from brokers.jobs.models import Job
@@ -42,6 +43,7 @@ from dashboard.accounts.sessions import list_active_sessions
 from dashboard.install.backup.rows import get_models_from_applied_migrations
 from tests.install.backup.commands import run
 from tests.messages.storage.test_planted_text import is_in_database_files
+from tests.releases.problem_steps import check_converted_problems, store_old_problems
 
 TEXT = "plantedtextinoldmessages"
 BODIES = [bytes([number]) * size + TEXT.encode() for number, size in enumerate((0, 500, 20_000) * 2)]
@@ -68,6 +70,7 @@ def store_old_rows() -> None:
     store_messages(create, models, broker)
     store_selections(create, broker)
     store_problems(create, broker)
+    store_old_problems(create)
     for name, is_from_page in (("api", False), ("page", True), ("team", False)):
         create("Channel", name=name, kind="webhook", problems=True, explicit_routing=is_from_page, changed_ms=0)
     create("Channel", name="disabled", kind="webhook", problems=True, enabled=False, changed_ms=0)
@@ -180,6 +183,7 @@ def check_converted_rows() -> None:
     check_messages(broker)
     check_selections(broker)
     check_problems(broker)
+    check_converted_problems()
     assert {channel.name for channel in Channel.objects.filter(fallback=True)} == {"api", "disabled", "rules only"}
     if connection.vendor == "sqlite":
         assert Silence.objects.create(created_ms=0, starts_ms=0, ends_ms=0).pk > DELETED_ID

@@ -16,7 +16,7 @@ from tests.releases.scenarios.program import ENVIRONMENT, connect_program
 from tests.releases.source import extract_source
 from tests.support.rabbitmq.versions import VERSIONS
 from tests.support.waiting import wait_until
-from tests.support.warren.dashboard_server import start_dashboard
+from tests.support.warren.dashboard_server import free_port, start_dashboard
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -61,6 +61,9 @@ def test_upgrade_repeats_and_resolves_nothing(release, tmp_path):
         settings = {"url": f"http://127.0.0.1:{receiver.port}/"}
         channel = {"name": "on-call", "kind": "webhook", "settings": settings, "fallback": True}
         program.require("POST", "/alerts/channels", channel)
+        if release == BASELINE:
+            broken = {"name": "broken", "settings": {"url": f"http://127.0.0.1:{free_port()}/"}}
+            program.require("POST", "/alerts/channels", channel | broken)
         # All backlogs are old by then, so their alerts share one notification.
         time.sleep(FAULT_S + RULE["above"] + 20)
         program.require("POST", "/alerts/rules", RULE)
@@ -84,6 +87,7 @@ def test_upgrade_repeats_and_resolves_nothing(release, tmp_path):
                 program.require("POST", f"{path}/silence", {"ends": ends, "reason": "Known"})
             elif problem["name"].endswith("acknowledged"):
                 program.require("POST", f"{path}/acknowledge", {})
+        quiet = quiet_other_kinds(program, list_problems) if release == BASELINE else {}
         old.stop()
         sent = len(receiver.requests)
 
@@ -96,3 +100,30 @@ def test_upgrade_repeats_and_resolves_nothing(release, tmp_path):
         assert after >= {(name, name.rpartition(".")[2].replace("firing", "unacknowledged")) for name in FAULTY}
         assert program.require("GET", "/brokers/1/queues/shop/app.healthy")["body"]["state"] == "ok"
         assert not environment.failed
+        assert {path: read_fields(program, path, fields) for path, fields in quiet.items()} == quiet
+
+
+def quiet_other_kinds(program, list_problems):
+    """Use what only the baseline has. Return the fields that must survive, by the path of their list."""
+    [unroutable] = [one for one in list_problems() if one["name"] == "app"]
+    program.require("POST", f"/brokers/1/problems/{unroutable['key']}/expect", {"up_to": None})
+    [alert] = [one for one in program.require("GET", "/alerts")["body"]["items"] if one["name"] == "error.reports"]
+    program.require("POST", f"/alerts/{alert['id']}/acknowledge", {"comment": "Known"})
+    hours = {"days": ["sat"], "start_time": "22:00", "end_time": "06:00", "time_zone": "Europe/Berlin"}
+    program.require("POST", "/alerts/silences", {"reason": "Nightly", "object": "night.*", "weekly": hours})
+    wait_until(lambda: read_fields(program, "/system/problems", [("id",)]), 400, "the broken channel is reported")
+    [channel] = program.require("GET", "/system/problems")["body"]["items"]
+    program.require("POST", f"/system/problems/{channel['id']}/acknowledge", {"comment": "Known"})
+    time.sleep(90)  # for the end of the expected problem
+    fields = {
+        "/expectations": ("name", "code", "up_to", "created_at"),
+        "/alerts/silences": ("id", "broker_id", "vhost", "object", "names", "problem", "severity", "weekly", "ends_at"),
+        "/system/problems": ("id", "kind", "name", "title", "started_at", "acknowledged_at", "comment"),
+        "/alerts": ("id", "state", "began_at", "acknowledged_by", "comment"),
+    }
+    return {path: read_fields(program, path, [names]) for path, names in fields.items()}
+
+
+def read_fields(program, path, like):
+    """Return each item of a list, with the fields that the first of `like` has."""
+    return [{name: one[name] for name in like[0]} for one in program.require("GET", path)["body"]["items"]]

@@ -40,6 +40,14 @@ MIGRATED = {
         *(f"/tables/alerts_{table}/{name}" for table in ("rule", "silence") for name in ("object", "stored_selection")),
         "/tables/alerts_silence/renews_ms",
     },
+    # `problem_steps.py` checks where these values went.
+    "access.0010_drop_accepted_risk": {"/tables/access_acceptedrisk"},
+    "alerts.0028_drop_acknowledgments": {
+        f"/tables/alerts_alert/{name}" for name in ("acknowledged_ms", "acknowledged_by", "comment")
+    },
+    "health.0007_drop_expectation": {"/tables/alerts_silence", "/tables/health_expectation"},
+    "letters.0052_drop_silenced": {"/tables/letters_failuregroup/silenced"},
+    "problems.0014_drop_system_problem": {"/tables/problems_systemproblem", "/tables/problems_occurrence"},
     "auto_scans.0011_restore_constraints": {
         f"/tables/auto_scans_autoscanrule/{name}" for name in ("queue", "stored_selection")
     },
@@ -223,13 +231,18 @@ def remove_default_masking_rules(table: dict[str, list[Any]]) -> None:
         del values[-added:]
 
 
-def remove_converted_expectations(table: dict[str, list[Any]], expected: dict[str, Any]) -> None:
-    """Check that each `NewestOnly` row became two expectations, and leave only the release's own."""
-    marked = expected.get("health_newestonly", {}).get("name", [])
-    own = len(table["name"]) - 2 * len(marked)
-    assert sorted(table["name"][own:]) == sorted(marked * 2)
-    for values in table.values():
-        del values[own:]
+def assert_rows_moved(actual: dict[str, Any], expected: dict[str, Any]) -> None:
+    """Check that each problem and silence is in the table that took over its own, with the same text."""
+    moves = {
+        ("problems_occurrence", "problems_occurrence"): ("key", "title", "detail", "started_ms", "ended_ms"),
+        ("problems_systemproblem", "problems_occurrence"): ("id", "title", "error", "started_ms", "comment"),
+        ("health_expectation", "alerts_silence"): ("broker_id", "vhost", "name", "reason", "up_to"),
+        ("access_acceptedrisk", "alerts_silence"): ("broker_id", "vhost", "reason"),
+    }
+    for (old, new), columns in moves.items():
+        if all(name in expected.get(old, ()) for name in columns):
+            before, after = (set(zip(*map(table.get, columns), strict=True)) for table in (expected[old], actual[new]))
+            assert before <= after, old
 
 
 def remove_new_store_rows(tables: dict[str, Any]) -> None:
@@ -259,8 +272,8 @@ def assert_same_data(
         assert entry["action"] == audited
     if "content.0007_default_masking_rules" not in expected["migrations"]:
         remove_default_masking_rules(actual["tables"]["content_maskingrule"])
-    if "health.0004_drop_newest_only" not in expected["migrations"]:
-        remove_converted_expectations(actual["tables"]["health_expectation"], expected["tables"])
+    if "health.0007_drop_expectation" not in expected["migrations"]:
+        assert_rows_moved(actual["tables"], expected["tables"])
     if "letters.0048_move_into_one_store" not in expected["migrations"]:
         remove_new_store_rows(actual["tables"])
     ignored = changed.union(*(paths for name, paths in MIGRATED.items() if name not in expected["migrations"]))

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.models import Alert, Channel, Notification, Silence
+from brokers.alerts.models import Channel, Notification
 from brokers.alerts.rules import rule_storage
+from brokers.findings.expected.models import Silence
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_due_notifications, send_test
 from brokers.notifications.due_check import has_pending_notifications
 from brokers.notifications.routing.recurring import RecurringAlertDetector, RecurringAlertMute
@@ -17,6 +17,7 @@ from brokers.teams import storage
 from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
+from tests.support.warren.notifying import acknowledge, queue_notifications
 
 pytestmark = pytest.mark.gate
 
@@ -50,7 +51,7 @@ def notify(receiver: Receiver) -> Notify:
 
     def deliver_notifications(minutes: float) -> dict[str, list[str]]:
         receiver.requests.clear()
-        create_due_notifications(NOW + int(minutes * MINUTE))
+        queue_notifications(NOW + int(minutes * MINUTE))
         for channel_id in set(Notification.objects.filter(outcome="due").values_list("channel", flat=True)):
             send_due_notifications(channel_id)
         received = {
@@ -92,7 +93,7 @@ def test_unacknowledged_critical_alert_escalates_once(prod: Broker, notify: Noti
     rule = make_rule(severity="critical", notify_owners=True, escalate_to=["manager"], escalate_after_ms=20 * MINUTE)
     capture, refund, _ = make_alerts(rule, prod, "pay.capture", "pay.refund", "ship.labels", vhost="shop")
     assert notify(1).keys() == {"pay", "ship"}
-    Alert.objects.filter(pk=refund.pk).update(acknowledged_ms=NOW + 2 * MINUTE)
+    acknowledge(refund)
     assert not has_pending_notifications(NOW + 10 * MINUTE)
     assert has_pending_notifications(NOW + 11 * MINUTE)
     assert notify(11) == {"pay-pager": ["Escalated", "pay.capture"]}
@@ -118,7 +119,7 @@ def test_alert_escalates_after_its_first_channel_is_disabled(prod: Broker, notif
 def test_failed_escalation_is_sent_when_the_channel_works_again(prod: Broker, notify: Notify) -> None:
     make_alerts(make_rule(severity="critical", notify_owners=True), prod, "pay.capture", vhost="shop")
     notify(1)
-    create_due_notifications(NOW + 11 * MINUTE)
+    queue_notifications(NOW + 11 * MINUTE)
     Notification.objects.filter(outcome="due").update(outcome="given_up", next_try_ms=None)
     assert notify(19) == {}
     for minute, expected in ((20, {"pay-pager": ["Escalated", "pay.capture"]}), (21, {})):

@@ -9,7 +9,7 @@ from brokers.access.models import AccessChange
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.core.clock import now_ms
-from brokers.findings.models import Occurrence
+from brokers.findings.faults import ProblemIdentity
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
 from brokers.problems.links import get_problem_url
@@ -22,6 +22,7 @@ from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.accounts.rights import Rights, Scope
 from dashboard.timeline.queries import TimelineTarget, list_changes_in_preceding_hour, list_chart_markers, read_timeline
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.warren.notifying import store_occurrence
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 ADMIN = Rights(scopes=frozenset({Scope(Role.ADMINISTRATOR)}))
@@ -111,9 +112,8 @@ def test_alert_links_to_its_problem_page_only_if_it_exists(shop: Broker, client:
     client.force_login(make_user("ada", Role.VIEWER))
     page = client.get("/timeline").text
     assert ("Alert rule fired: Backlog" in page, fault.key in page) == (True, False)
-    Occurrence.from_identity(
-        fault, source="alert", severity="warning", title="Backlog", started_ms=at_ms, ended_ms=at_ms
-    ).save()
+    shown = {"source": "alert", "severity": "warning", "title": "Backlog"}
+    Alert.objects.update(occurrence=store_occurrence(fault, **shown, started_ms=at_ms, ended_ms=at_ms))
     assert get_problem_url(fault) in client.get("/timeline").text
     assert client.get(get_problem_url(fault)).status_code == 200
 
@@ -127,6 +127,10 @@ def test_restricted_user_sees_nothing_from_other_vhosts(shop: Broker, client: Cl
         AccessChange.objects.create(broker=shop, kind="permissions", user=name, vhost=vhost, since_ms=0, at_ms=at_ms)
         times = {"began_ms": at_ms, "fired_ms": at_ms, "ended_ms": at_ms}
         Alert.objects.create(rule=rule, broker=shop, kind="queue", slot=0, vhost=vhost, object=name, **times)
+        fault = ProblemIdentity(shop.pk, "queue", vhost, name, "backlog")
+        store_occurrence(fault, source="health", severity="warning", title="No consumers", started_ms=at_ms)
+    for fault in (ProblemIdentity(0, "disk", "", "", "low"), ProblemIdentity(shop.pk, "node", "", "secret", "memory")):
+        store_occurrence(fault, source="health", severity="warning", title="secret", started_ms=at_ms)
     Annotation.objects.create(at_ms=at_ms, kind="note", text="secret upgrade", broker=shop)
     BrokerEvent.objects.create(broker=shop, at_ms=at_ms, kind="node_down", title="Node secret-node is down.")
     BrokerEvent.objects.create(broker=shop, at_ms=at_ms, kind="node_restarted", node="secret-node", title="secret")

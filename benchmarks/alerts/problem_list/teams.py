@@ -16,13 +16,13 @@ def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
     from brokers.metrics.series import store
     from brokers.metrics.series.codec import Snapshot, Table
     from brokers.metrics.series.metrics import Kind
-    from brokers.notifications.compose import create_due_notifications
     from brokers.registry import slots
     from brokers.registry.models import Broker
     from brokers.teams.models import Team
     from dashboard.accounts.audit import get_command_line_actor
     from dashboard.common.metrics.facts import list_broker_states
     from dashboard.queues.lists.listing import QUEUES
+    from tests.support.warren.notifying import queue_notifications
 
     broker = Broker.objects.create(name="bench")
     names = [slots.ObjectName(f"vhost-{number % 20}", f"team{number % teams}.q{number}") for number in range(queues)]
@@ -60,7 +60,7 @@ def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
                 lambda: evaluate_rules(broker.pk, directory), store_snapshot
             ),
             f"write notifications for {min(FIRING, queues):,} alerts": measure_median_ms(
-                create_due_notifications, reset_notifications
+                queue_notifications, reset_notifications
             ),
             "sort the queue list by owner": measure_median_ms(list_queues),
             "the same after a team changed": measure_median_ms(

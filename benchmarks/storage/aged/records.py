@@ -4,8 +4,9 @@ from benchmarks.storage.aged.cluster import LASTING_QUEUES, get_queue_name
 from benchmarks.storage.aged.rows import ID, TIME, Past, Sql, cycle
 from brokers.access.models import AccessChange, Plan, PlanStep
 from brokers.access.usage.models import CoveredPeriod, Observation
-from brokers.alerts.models import Alert, Attempt, Change, Notification, Recipient, Silence
+from brokers.alerts.models import Alert, Attempt, Change, Notification, Recipient
 from brokers.cluster.probe.models import ProbeRound
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.models import Occurrence
 from brokers.jobs.models import Job
@@ -50,8 +51,19 @@ def _insert_alerts(past: Past) -> None:
     key = cycle(*map(get_problem_key, range(LASTING_QUEUES)))
     problem = {**_PLACE, "kind": "queue", "severity": "warning", "ended_ms": _END}
     named = {**problem, "name": _QUEUE, "title": "No consumers"}
-    past.insert(Occurrence, kept_days=30, **named, key=key, code=BACKLOG, source="health")
-    past.insert(Alert, **problem, rule=1, slot=_SLOT, object=_QUEUE, state="ended", fired_ms=TIME, value=0, peak=900)
+    past.insert(Occurrence, **named, key=key, code=BACKLOG, source="health")
+    past.insert(
+        Alert,
+        **problem,
+        occurrence=ID,
+        rule=1,
+        slot=_SLOT,
+        object=_QUEUE,
+        state="ended",
+        fired_ms=TIME,
+        value=0,
+        peak=900,
+    )
     past.insert(Change, alert=ID, before="pending", after="firing")
     sent = {"channel": 1, "group": "rule:1:1:0"}
     past.insert(Notification, **sent, key=_UNIQUE, rule=1, broker=1, kind="firing", message={}, outcome="sent")
@@ -67,7 +79,7 @@ def _insert_alerts(past: Past) -> None:
         sent_ms=TIME,
         closed_ms=_END,
     )
-    past.insert(Silence, reason="Deploy", ends_ms=_END, done=True)
+    past.insert(Silence, reason="Deploy", ends_ms=_END)
 
 
 def _insert_timeline(past: Past) -> None:

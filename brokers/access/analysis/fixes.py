@@ -1,17 +1,20 @@
 """Identifies a security finding, and prefills the forms that fix it."""
 
 from collections.abc import Sequence
+from typing import Final
 from urllib.parse import urlencode
 
-from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import PERMISSIONS
 from brokers.access.exchange_findings import OTHER_EXCHANGES
 from brokers.access.queue_findings import OTHER_QUEUES
 from brokers.rabbitmq.permissions.findings import TOPIC_CODES, AccessFinding
 
+# The fields that identify a finding. Its text is excluded because it changes as queues come and go.
+KEY: Final = ("code", "user", "vhost", "permission", "expression", "names_digest")
 
-def get_finding_key(finding: AccessFinding | AcceptedRisk) -> tuple[str, ...]:
+
+def get_finding_key(finding: AccessFinding) -> tuple[str, ...]:
     """Return the values that identify a finding."""
     return tuple(getattr(finding, name) for name in KEY)
 

@@ -11,7 +11,6 @@ from django.db.models import Max
 from brokers.alerts.evaluation import memory
 from brokers.alerts.evaluation.state_machine import ActiveAlerts, AlertTransitions, Missing, Stage
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Watch
-from brokers.alerts.occurrences import link_alerts_to_problems
 from brokers.alerts.rules.compiled_rule import CompiledRule
 from brokers.alerts.rules.selection import RULE_SLOT, RuleScope
 from brokers.core.units.patterns import unescape_glob
@@ -97,7 +96,6 @@ def save_alert_changes(
     over_ms = _load_recovery_times(broker) if ends else {}
     changes: list[Change] = []
     written: list[Alert] = []
-    fired: list[Alert] = []
     for rule, moment in sorted(by_rule, key=lambda pair: pair[1].at_ms):
         if rule.key not in severities:
             continue
@@ -119,7 +117,6 @@ def save_alert_changes(
             is_redefined = rule.id in edited and before == Stage.FIRING
             alert.ended_by = CHANGED if is_redefined else alert.ended_by
             since_ms = over_ms.get((rule.id, slot)) if before == Stage.RECOVERING else None
-            fired += [alert] if after == Stage.FIRING and alert.fired_ms is None else []
             _update_alert_state(alert, after, moment.at_ms, value, peak, ended_by=ended_by, over_ms=since_ms)
             before_state = "" if before == Stage.INACTIVE else _STATES[Stage(before)]
             changes.append(
@@ -135,7 +132,6 @@ def save_alert_changes(
                 alert.ending = endings.get(alert.pk, "")
                 del alerts[rule.id, slot]
     _save_alerts(written)
-    link_alerts_to_problems(broker.pk, fired)
     Change.objects.bulk_create(changes, batch_size=BATCH)
     return len(changes)
 

@@ -1,4 +1,4 @@
-"""Models for alert rules, alerts, silences, channels and notifications."""
+"""Models for alert rules, alerts, channels and notifications."""
 
 # The import order registers the models, which sets the order of cascading deletes.
 # isort: off
@@ -6,12 +6,10 @@ from brokers.alerts.models.rules import (
     NAME_LENGTH,
     DEFAULT_ESCALATE_AFTER_MS,
     RESERVED_LABELS,
-    SelectsNames,
     OnMissing,
     Rule,
 )
 from brokers.alerts.models.alerts import AlertPhase, OPEN, Alert, Change, Watch
-from brokers.alerts.models.silences import match_silences_to_renew, Silence
 from brokers.alerts.models.notifications import Channel, Notification, Hold, Recipient, Attempt, PublicUrl
 # isort: on
 
@@ -31,8 +29,5 @@ __all__ = [
     "PublicUrl",
     "Recipient",
     "Rule",
-    "SelectsNames",
-    "Silence",
     "Watch",
-    "match_silences_to_renew",
 ]

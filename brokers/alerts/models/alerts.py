@@ -9,7 +9,8 @@ from brokers.alerts.models.rules import (
     NAME_LENGTH,
     Rule,
 )
-from brokers.core.severity import ALERT_SEVERITIES
+from brokers.core.severity import ALERT_SEVERITIES, RANKS
+from brokers.findings.models import Occurrence
 from brokers.registry.models import Broker
 
 
@@ -53,9 +54,8 @@ class Alert(models.Model):
     ended_by = models.CharField(max_length=10, blank=True, default="")
     # What happened to the object, if the alert ended because of a deletion or a purge.
     ending = models.TextField(blank=True, default="", db_default="")
-    acknowledged_ms = models.BigIntegerField(null=True)
-    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
-    comment = models.TextField(blank=True, default="")
+    # Set by the tracker once the alert fires. The problem has the acknowledgment.
+    occurrence = models.ForeignKey(Occurrence, on_delete=models.SET_NULL, null=True, related_name="alerts")
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
@@ -73,6 +73,14 @@ class Alert(models.Model):
             models.Index(fields=["broker", "fired_ms"], name="alert_by_broker_time"),
             models.Index(fields=["state", "ended_ms"], name="alert_by_state"),
         ]
+
+    @property
+    def acknowledged_problem(self) -> Occurrence | None:
+        """The record of the alert's problem, if its acknowledgment covers the alert."""
+        problem = self.occurrence
+        if problem is None or problem.acknowledged_ms is None:
+            return None
+        return problem if RANKS[problem.acknowledged_severity] <= RANKS[self.severity] else None
 
 
 class Change(models.Model):

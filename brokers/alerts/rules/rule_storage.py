@@ -4,11 +4,12 @@ from django.db import transaction
 from django.db.models import F, Q, QuerySet
 
 from brokers.alerts.evaluation.record import BY_RULE, CHANGED, GONE, NO_DATA
-from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, OnMissing, Rule, Silence, Watch
+from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, OnMissing, Rule, Watch
 from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.rules.selection import RULE_SLOT
 from brokers.core import clock
 from brokers.core.units.patterns import escape_glob
+from brokers.findings.models import Occurrence
 from brokers.registry.models import Broker
 from brokers.registry.slots import BATCH
 
@@ -58,6 +59,10 @@ def _match_impossible_alerts(rule: Rule, edited: set[str]) -> Q:
 def delete_rule(rule: Rule) -> None:
     """Delete a rule with its alerts and their history."""
     _invalidate_running_evaluations()
+    alerts = Alert.objects.filter(state__in=OPEN).exclude(occurrence=None)
+    others = alerts.exclude(rule=rule).values("occurrence")
+    own = Occurrence.objects.filter(pk__in=alerts.filter(rule=rule).values("occurrence"), symptom="", ended_ms=None)
+    own.exclude(pk__in=others).update(ending="The rule was deleted.")
     rule.delete()
 
 
@@ -67,9 +72,8 @@ def _get_comparable(rule: Rule, name: str) -> object:
 
 
 @transaction.atomic
-def rename_broker_in_rules_and_silences(broker: Broker, before: str) -> None:
+def rename_broker_in_rules(broker: Broker, before: str) -> None:
     """Replace a broker's old name (`before`) in rules, and end the alerts of those that no longer match it."""
-    Silence.objects.filter(broker=escape_glob(before)).update(broker=escape_glob(broker.name))
     Rule.objects.filter(broker=escape_glob(before)).update(
         broker=escape_glob(broker.name), changed_ms=clock.now_ms(), changed_by=""
     )

@@ -17,6 +17,7 @@ from brokers.detection.analysis.findings import (
     require_analysis,
     require_poll_part,
 )
+from brokers.detection.analysis.onsets import add_onsets
 from brokers.detection.analysis.queue_groups import QueueGroup, build_queue_group
 from brokers.detection.analysis.unused_queues import flag_unused_queues
 from brokers.detection.detector import Context, Detector, Result
@@ -93,7 +94,8 @@ def _detect(context: Context) -> Result:
             msgspec.structs.replace(one, delay_ms=OUTAGE_DELAY_MS) if one.code == Code.NO_CONSUMER else one
             for one in findings
         ]
-    return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)), state=state)
+    findings = add_onsets(context, _skip_delay_after_surges(context, findings), CONSUMER_STATES)
+    return Result(fit_advice_to_evidence(context, findings), state=state)
 
 
 def _skip_stalls_in_failover(context: Context, state: _State, findings: list[Finding]) -> list[Finding]:

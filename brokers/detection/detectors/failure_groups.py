@@ -43,7 +43,7 @@ def find_failure_groups(context: Context, scan: Scan | None = None) -> Result:
     previous = {parse_failure_group_id(one.code): one for one in context.previous}
     rescanned = set(scan.groups.filter(count__gt=0).values_list("group", flat=True) if scan else ())
     result = Result(every_ms=_EVERY_MS)
-    for group in groups.filter(silenced=False).order_by(Unindexed("pk")):
+    for group in groups.filter(silence=None).order_by(Unindexed("pk")):
         finding = previous.pop(group.pk, None)
         if finding is None:
             finding = _build_finding(group, "", context.now_ms)

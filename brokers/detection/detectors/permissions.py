@@ -6,9 +6,9 @@ from django.urls import reverse
 from msgspec.structs import replace
 
 from brokers.access import definitions
-from brokers.access.accepted_risks import KEY
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.fixes import (
+    KEY,
     build_query_string_for_fix,
     build_query_string_for_suggestion,
     get_edit_label,

@@ -11,8 +11,8 @@ from brokers.detection.expectations.storage import Changes, create_expectations,
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.cache import load_expectations
 from brokers.findings.expected.levels import suggest_upper_level
-from brokers.findings.expected.matching import Origin, build_expectation, can_be_declared, explain_excess
-from brokers.findings.expected.models import Expectation, Target, create_version
+from brokers.findings.expected.matching import build_expectation, can_be_declared, explain_excess
+from brokers.findings.expected.models import Origin, Silence, Target, create_version
 from brokers.findings.finding import Finding
 from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
@@ -44,8 +44,8 @@ def sync_declared_expectations(broker: Broker, current: Mapping[Target, Finding]
 
 
 def _iter_team_expectations(
-    broker: Broker, rows: Mapping[Target, Expectation], current: Mapping[Target, Finding], now_ms: int
-) -> Iterator[Expectation]:
+    broker: Broker, rows: Mapping[Target, Silence], current: Mapping[Target, Finding], now_ms: int
+) -> Iterator[Silence]:
     """Yield the stored row of each match if it still fits the pattern, or else a new row."""
     stored = {target: row for target, row in rows.items() if row.origin == Origin.TEAM}
     if not stored and not current:
@@ -65,7 +65,7 @@ def _iter_team_expectations(
                 yield _apply_edits(team, pattern, row, finding)
         elif row and row.level is None and finding and finding.level is not None:
             # The level was unknown at first.
-            measured = build_expectation(broker.pk, finding, Origin.TEAM, row.at_ms)
+            measured = build_expectation(broker.pk, finding, Origin.TEAM, row.created_ms)
             measured.severity = row.severity
             yield _declare(team, pattern, measured)
         elif row:
@@ -74,7 +74,7 @@ def _iter_team_expectations(
             yield _declare(team, pattern, build_expectation(broker.pk, finding, Origin.TEAM, now_ms))
 
 
-def _apply_edits(team: Team, pattern: ExpectedDocument, row: Expectation, finding: Finding | None) -> Expectation:
+def _apply_edits(team: Team, pattern: ExpectedDocument, row: Silence, finding: Finding | None) -> Silence:
     """Return the row, or a copy with the pattern's new terms. An edit keeps the level that Warren first saw."""
     if all(getattr(row, name) == value for name, value in _get_declared_values(team, pattern, row).items()):
         return row
@@ -89,16 +89,16 @@ def _apply_edits(team: Team, pattern: ExpectedDocument, row: Expectation, findin
     return edited
 
 
-def _declare(team: Team, pattern: ExpectedDocument, row: Expectation) -> Expectation:
+def _declare(team: Team, pattern: ExpectedDocument, row: Silence) -> Silence:
     for name, value in _get_declared_values(team, pattern, row).items():
         setattr(row, name, value)
     return row
 
 
-def _get_declared_values(team: Team, pattern: ExpectedDocument, row: Expectation) -> Changes:
+def _get_declared_values(team: Team, pattern: ExpectedDocument, row: Silence) -> Changes:
     up_to = suggest_upper_level(row.level, row.unit) if pattern.up_to is None else pattern.up_to
     return {
-        "who": team.name,
+        "created_by": team.name,
         "reason": pattern.reason,
         "up_to": None if up_to == "any" else up_to,
         "severity": pattern.severity or row.severity,

@@ -11,8 +11,8 @@ from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.cache import load_expectations
 from brokers.findings.expected.levels import suggest_upper_level
-from brokers.findings.expected.matching import Origin, explain_excess, is_another_event, is_more_severe
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.matching import explain_excess, is_another_event, is_more_severe
+from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.finding import Finding
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -56,7 +56,7 @@ def review_expectations(broker: Broker, snapshot: LatestSnapshot, now_ms: int) -
     unconsumed = _list_unconsumed(snapshot, [row for row in rows.values() if row.target not in current])
     baselines = _list_baselines(rows.values())
     ended = []
-    changed: dict[tuple[tuple[str, object], ...], list[Expectation]] = defaultdict(list)
+    changed: dict[tuple[tuple[str, object], ...], list[Silence]] = defaultdict(list)
     for target, row in rows.items():
         finding = current.get(target)
         if row.pk not in baselines and _has_ended(row, finding, now_ms):
@@ -75,7 +75,7 @@ def review_expectations(broker: Broker, snapshot: LatestSnapshot, now_ms: int) -
         update_expectations(same, dict(changes))
 
 
-def _list_baselines(rows: Iterable[Expectation]) -> set[int]:
+def _list_baselines(rows: Iterable[Silence]) -> set[int]:
     """Return the IDs of the teams' matches to keep. Otherwise, the next occurrence would set its own upper level."""
     absent = (row for row in rows if row.origin == Origin.TEAM and row.missing_ms is not None)
     learned = [row for row in absent if row.up_to is not None and row.up_to == suggest_upper_level(row.level, row.unit)]
@@ -83,28 +83,28 @@ def _list_baselines(rows: Iterable[Expectation]) -> set[int]:
     return {row.pk for row in learned[:_MOST_BASELINES]}
 
 
-def _has_ended(row: Expectation, finding: Finding | None, now_ms: int) -> bool:
+def _has_ended(row: Silence, finding: Finding | None, now_ms: int) -> bool:
     if row.origin == Origin.WORK_PATTERN:
-        return now_ms - row.at_ms >= _PATTERN_DELAY_MS
-    if row.code in _ENDED_BY_POLL or (finding is not None and is_another_event(row, finding)):
+        return now_ms - row.created_ms >= _PATTERN_DELAY_MS
+    if row.fault in _ENDED_BY_POLL or (finding is not None and is_another_event(row, finding)):
         return True
     missing_for_ms = 0 if row.missing_ms is None else now_ms - row.missing_ms
     # A queue that was consumed is no longer unused, so losing its consumer is a new outage.
-    if not row.recurring or row.code == Code.NO_CONSUMER:
+    if not row.recurring or row.fault == Code.NO_CONSUMER:
         return missing_for_ms >= _GONE_MS
     return row.origin != Origin.USER and missing_for_ms >= _KEPT_MS
 
 
-def _lasts_without_finding(row: Expectation, broker: Broker, now_ms: int) -> bool:
+def _lasts_without_finding(row: Silence, broker: Broker, now_ms: int) -> bool:
     """Return whether a fault continues that is judged when problems are listed, and is never stored."""
-    if row.code == Code.QUEUES_UNREADABLE:
+    if row.fault == Code.QUEUES_UNREADABLE:
         return get_broker_state(broker, now_ms).lacks_queues
-    return row.code == Code.ADDED_TWICE
+    return row.fault == Code.ADDED_TWICE
 
 
-def _list_unconsumed(snapshot: LatestSnapshot, missing: Iterable[Expectation]) -> set[int]:
+def _list_unconsumed(snapshot: LatestSnapshot, missing: Iterable[Silence]) -> set[int]:
     """Return the IDs of the rows whose queue still has no consumer. A restart hides that finding for minutes."""
-    rows = {(row.vhost, row.name): row for row in missing if row.code == Code.NO_CONSUMER}
+    rows = {(row.vhost, row.name): row for row in missing if row.fault == Code.NO_CONSUMER}
     if not rows:
         return set()
     table = snapshot.table(Kind.QUEUE)
@@ -119,13 +119,13 @@ def _list_unconsumed(snapshot: LatestSnapshot, missing: Iterable[Expectation]) -
     return found
 
 
-def _record_absence(row: Expectation, now_ms: int) -> Changes:
+def _record_absence(row: Silence, now_ms: int) -> Changes:
     if row.missing_ms is None:
         return {"missing_ms": now_ms, "crossed_ms": None}
     return {"exceeded_ms": None, "exceeded_reason": ""} if now_ms - row.missing_ms >= _GONE_MS else {}
 
 
-def _compare(row: Expectation, finding: Finding, now_ms: int) -> Changes:
+def _compare(row: Silence, finding: Finding, now_ms: int) -> Changes:
     if row.origin == Origin.REJECTED:
         return {}
     if row.awaits_level and finding.level is not None:
@@ -143,13 +143,13 @@ def _compare(row: Expectation, finding: Finding, now_ms: int) -> Changes:
     return {"crossed_ms": None}
 
 
-def _is_unmistakable(row: Expectation, finding: Finding) -> bool:
+def _is_unmistakable(row: Silence, finding: Finding) -> bool:
     if is_more_severe(row, finding) or finding.is_event:
         return True
     return row.up_to is not None and finding.level is not None and finding.level > _UNMISTAKABLE * row.up_to
 
 
-def _is_calm(row: Expectation, finding: Finding) -> bool:
+def _is_calm(row: Silence, finding: Finding) -> bool:
     if row.up_to is None or finding.level is None:
         return True
     recorded = row.level if row.level is not None and row.level <= row.up_to else 0.0

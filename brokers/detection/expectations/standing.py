@@ -10,8 +10,8 @@ from brokers.detection.expectations.storage import (
     update_expectations,
 )
 from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.matching import Origin, build_expectation, is_more_severe
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.matching import build_expectation, is_more_severe
+from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence, Source
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
@@ -47,7 +47,7 @@ def ask_about_standing_conditions(broker: Broker, findings: Iterable[Finding], n
     standing = []
     for finding in candidates:
         if row := rows.get(finding.target):
-            is_rough = finding.is_loss and finding.kind == "queue" and now_ms - row.at_ms <= _ROUGH_ESTIMATE_MS
+            is_rough = finding.is_loss and finding.kind == "queue" and now_ms - row.created_ms <= _ROUGH_ESTIMATE_MS
             if row.origin == Origin.QUESTION and (is_settling or is_rough):
                 _correct_question(row, finding)
         elif finding.follows_change or not finding.may_be_intended:
@@ -65,11 +65,11 @@ def find_first_poll_ms(broker_id: int) -> int | None:
     return min(own.values_list("first_seen_ms", flat=True), default=None)
 
 
-def _correct_question(row: Expectation, finding: Finding) -> None:
+def _correct_question(row: Silence, finding: Finding) -> None:
     if not finding.may_be_intended:
         delete_expectations([row])
     elif is_more_severe(row, finding) or (finding.level or 0) > (row.level or 0):
-        measured = build_expectation(row.broker_id, finding, Origin.QUESTION, row.at_ms)
+        measured = build_expectation(row.broker_id or 0, finding, Origin.QUESTION, row.created_ms)
         update_expectations([row], {name: getattr(measured, name) for name in ("severity", "level", "unit", "up_to")})
 
 

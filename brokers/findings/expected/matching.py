@@ -8,10 +8,9 @@ from brokers.core.severity import RANKS, Severity
 from brokers.findings.codes import Code
 from brokers.findings.expected.cache import Expectations
 from brokers.findings.expected.levels import format_level, suggest_upper_level
-from brokers.findings.expected.models import Expectation, Target
+from brokers.findings.expected.models import Origin, Silence, Target, Until
 from brokers.findings.finding import Finding, Verdict
 
-Origin = Expectation.Origin
 # A fault has already proved to be lasting or serious when it reopens.
 _REOPENED_DELAY_MS = 30_000
 _QUESTION = "Is this by design? It began before or just after the broker was added."
@@ -25,7 +24,7 @@ def apply_expectations(expectations: Expectations, findings: Iterable[Finding]) 
     return [_apply(row, finding) if (row := rows.get(finding.target)) else finding for finding in findings]
 
 
-def _apply(row: Expectation, finding: Finding) -> Finding:
+def _apply(row: Silence, finding: Finding) -> Finding:
     if row.origin == Origin.REJECTED or is_another_event(row, finding):
         return finding
     if row.exceeded_ms is not None or is_more_severe(row, finding):
@@ -63,21 +62,21 @@ def describe_ending(verdict: Verdict) -> str:
     return "It is back at its level from when the broker was added." if verdict.is_question else verdict.note
 
 
-def describe_author(row: Expectation) -> str:
+def describe_author(row: Silence) -> str:
     # Not everyone who can see a problem can see every team.
-    return "a team file" if row.origin == Origin.TEAM else row.who
+    return "a team file" if row.origin == Origin.TEAM else row.created_by
 
 
-def is_another_event(row: Expectation, finding: Finding) -> bool:
+def is_another_event(row: Silence, finding: Finding) -> bool:
     """Return whether the finding is a later event than the expected one. Only a team can expect every event."""
     return finding.is_event and row.origin != Origin.TEAM and finding.since_ms != row.event_ms
 
 
-def is_more_severe(row: Expectation, finding: Finding) -> bool:
+def is_more_severe(row: Silence, finding: Finding) -> bool:
     return RANKS[finding.severity] < RANKS[row.severity]
 
 
-def explain_excess(row: Expectation, finding: Finding) -> str:
+def explain_excess(row: Silence, finding: Finding) -> str:
     """Return how a finding is worse than expected, or "" if it isn't."""
     start = (
         "Worse than when the broker was added" if row.origin == Origin.QUESTION else "Worse than when it was silenced"
@@ -122,18 +121,19 @@ def can_be_declared(finding: Finding, *, has_upper_level: bool) -> bool:
     return has_upper_level and finding.level is not None and measures_harm
 
 
-def build_expectation(broker_id: int, finding: Finding, origin: Expectation.Origin, now_ms: int) -> Expectation:
+def build_expectation(broker_id: int, finding: Finding, origin: Origin, now_ms: int) -> Silence:
     """Return an unsaved expectation that records a finding as it is now."""
-    return Expectation(
+    return Silence(
         broker_id=broker_id,
         kind=finding.kind,
         vhost=finding.vhost,
         name=finding.name,
         origin=origin,
-        at_ms=now_ms,
+        created_ms=now_ms,
+        until=Until.WORSE,
         recurring=recurs_by_default(finding),
         up_to=0.0 if finding.level is None else suggest_upper_level(finding.level, finding.unit),
-        code=str(finding.code),
+        fault=str(finding.code),
         title=finding.title,
         severity=finding.detected_severity.value,
         level=finding.level,

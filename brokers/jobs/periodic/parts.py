@@ -81,6 +81,18 @@ class PartRun:
         return self.call(name, lambda: list(function()), default=[])
 
 
+@contextmanager
+def isolate_row(name: str) -> Iterator[None]:
+    """Let a loop continue after one of its rows has raised. The running part then counts as failed."""
+    try:
+        yield
+    except _DATABASE_DOWN:
+        raise
+    except Exception as error:
+        logger.exception("%s was skipped", name)
+        record_failure(f"{name} was skipped: {describe_error(error)}")
+
+
 def record_failure(error: Exception | str) -> None:
     """Mark the running part as failed, for code that handles and logs an error itself."""
     if stack := calls.get_stack():

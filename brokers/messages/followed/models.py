@@ -8,7 +8,7 @@ from django.db import models
 
 from brokers.core.units.patterns import unescape_glob
 from brokers.registry.models import Broker
-from brokers.registry.selection import NameSelection
+from brokers.registry.selection_model import SelectsNames
 
 
 class FollowMode(models.TextChoices):
@@ -16,7 +16,7 @@ class FollowMode(models.TextChoices):
     COLLECT = "collect", "Collect them in Warren"
 
 
-class AutoScanRule(models.Model):
+class AutoScanRule(SelectsNames):
     """Makes Warren follow a broker's dead-letter queues. `vhost` is a glob pattern.
 
     In either mode, a matching queue is scanned unless it has a `CollectedQueue` row.
@@ -24,22 +24,12 @@ class AutoScanRule(models.Model):
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_rules")
     vhost = models.CharField(max_length=255, default="*")
-    # Read and write `selection`.
-    stored_selection = models.JSONField(default=dict, blank=True)
     mode = models.CharField(max_length=10, choices=FollowMode.choices, default="scan", db_default="scan")
     # Accepts `safety.DELIVERY_COUNT_RISK`.
     raise_delivery_counts = models.BooleanField(default=False, db_default=False)
 
     class Meta:
         ordering: ClassVar[list[str]] = ["id"]
-
-    @property
-    def selection(self) -> NameSelection:
-        return NameSelection.from_stored(self.stored_selection)
-
-    @selection.setter
-    def selection(self, selection: NameSelection) -> None:
-        self.stored_selection = selection.to_stored()
 
     @cached_property
     def only_queue(self) -> tuple[str, str] | None:

@@ -24,7 +24,7 @@ _MAX_TRACED: Final = 50
 # A poll saves a change a while after it has read it.
 _POLL_LAG_MS: Final = 120_000
 _PROBLEM_STATES: Final = frozenset({GroupState.NEW, GroupState.REOPENED})
-_DESCRIBING_FIELDS: Final = ("key", "grouping_version", "title", "read_ms", "first_failure_s", "silenced")
+_DESCRIBING_FIELDS: Final = ("key", "grouping_version", "title", "read_ms", "first_failure_s", "silence_id")
 
 
 class Regrouping:
@@ -100,8 +100,8 @@ class Regrouping:
     def _copy_settings(self, group: FailureGroup, former: Sequence[FailureGroup]) -> None:
         curated = [one for one in former if one.silenced or one.events.exists()]
         if curated:
-            group.silenced = all(one.silenced for one in curated)
-            group.save(update_fields=["silenced"])
+            group.silence_id = curated[0].silence_id if all(one.silenced for one in curated) else None
+            group.save(update_fields=["silence"])
         if group.state in _PROBLEM_STATES:
             return
         if all(one.state == GroupState.RESOLVED for one in former):

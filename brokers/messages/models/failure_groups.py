@@ -40,7 +40,8 @@ class FailureGroup(models.Model):
     read_ms = models.BigIntegerField()
     # The earliest failure in any scan, in Unix seconds.
     first_failure_s = models.BigIntegerField(null=True)
-    silenced = models.BooleanField(default=False)
+    # Groups that were split from one another share it.
+    silence = models.ForeignKey("health.Silence", on_delete=models.SET_NULL, null=True, related_name="groups")
     # Empty until a scan has decided whether the group is new.
     stored_state = models.CharField(max_length=10, choices=GroupState.choices, default="", db_default="", db_index=True)
     # Since when the state applies, in Unix milliseconds.
@@ -60,6 +61,10 @@ class FailureGroup(models.Model):
     @property
     def state(self) -> GroupState:
         return GroupState(self.stored_state or GroupState.OPEN)
+
+    @property
+    def silenced(self) -> bool:
+        return self.silence_id is not None
 
     @transaction.atomic
     def change_state(

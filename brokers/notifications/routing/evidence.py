@@ -8,14 +8,13 @@ from dataclasses import dataclass, replace
 
 from brokers.alerts.causes import get_topic
 from brokers.alerts.models import AlertPhase, Hold, Rule
-from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
-from brokers.core.severity import RANKS, Severity
+from brokers.core.severity import Severity
 from brokers.findings.codes import Code
 from brokers.findings.faults import BACKLOG
 from brokers.findings.finding import Finding
 from brokers.findings.models import INCIDENT_SCOPES, AcknowledgmentScope
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.problem import AlertReport, Incident, Problem, ProblemStatus
+from brokers.problems.problem import AlertReport, Incident, Problem
 from brokers.problems.queue_incidents import is_loss
 from brokers.status.broker_facts import BrokerFacts
 
@@ -95,30 +94,31 @@ class Evidence:
     @property
     def is_later_symptom(self) -> bool:
         """Whether this is held by an acknowledgment of its queue's incident from before it was reported."""
-        scope = self.problem.acknowledged_scope
-        if self.hold != Hold.ACKNOWLEDGED or not self.problem.source_queue or scope not in INCIDENT_SCOPES:
+        stored = self.problem.stored
+        if self.hold != Hold.ACKNOWLEDGED or not self.problem.source_queue or stored is None:
             return False
-        fired_later = self.alert is not None and (self.alert.acknowledged_ms or 0) < (self.alert.fired_ms or 0)
-        return fired_later or scope == AcknowledgmentScope.INHERITED
+        fired_later = self.alert is not None and (stored.acknowledged_ms or 0) < (self.alert.fired_ms or 0)
+        scope = stored.acknowledged_scope
+        return scope in INCIDENT_SCOPES and (fired_later or scope == AcknowledgmentScope.INHERITED)
+
+    @property
+    def is_acknowledged(self) -> bool:
+        return self.problem.is_acknowledged(self.severity, self.alert)
+
+    @property
+    def is_silenced(self) -> bool:
+        return self.problem.find_silence(self.severity, self.rule) is not None
 
     def without_acknowledgment(self) -> Evidence:
         is_recovering = self.alert is not None and self.alert.state != AlertPhase.FIRING
         return replace(self, hold=Hold.RECOVERING if is_recovering else "")
 
-    def is_silenced_by(self, silences: BrokerSilences) -> bool:
-        return any(
-            one.rule_id in {None, self.rule and self.rule.pk} and is_severity_covered_by_silence(one, self.severity)
-            for one in silences.find_silences_for_problem(self.problem.fault, is_loss=self.problem.may_lose_messages)
-        )
 
-
-def list_evidence(
-    facts: BrokerFacts, problems: Iterable[Problem], silences: BrokerSilences, now_ms: int
-) -> list[Evidence]:
+def list_evidence(facts: BrokerFacts, problems: Iterable[Problem], now_ms: int) -> list[Evidence]:
     """Return the evidence of one broker's problems."""
     found = [evidence for problem in problems for evidence in iter_evidence(problem, now_ms)]
     for evidence in found:
-        evidence.hold = _find_hold(facts, evidence, silences)
+        evidence.hold = _find_hold(facts, evidence)
     return found
 
 
@@ -129,24 +129,21 @@ def iter_evidence(problem: Problem, now_ms: int) -> Iterator[Evidence]:
         if not alert.is_pending or get_topic(fault, None, alert.rule):
             yield Evidence.from_alert(problem, alert)
     if (detection := problem.detection) and not detection.is_follow_up:
-        # An alert on a backlog may be weeks older than what Warren detected.
-        since_ms = None if problem.alerts and fault.code == BACKLOG else problem.reported_since_ms
+        # A backlog may be weeks older than what Warren detected.
+        since_ms = problem.detected_ms if fault.code == BACKLOG else problem.reported_since_ms
         if problem.finding and problem.finding.is_event:
             since_ms = problem.finding.since_ms or since_ms
         yield Evidence(problem, fault.key, detection.title, str(detection.severity), since_ms or now_ms)
 
 
-def _find_hold(facts: BrokerFacts, evidence: Evidence, silences: BrokerSilences) -> str:
+def _find_hold(facts: BrokerFacts, evidence: Evidence) -> str:
     problem, alert = evidence.problem, evidence.alert
-    if evidence.is_silenced_by(silences):
+    if evidence.is_silenced:
         return Hold.SILENCED
     if problem.broker.paused:
         return Hold.NO_DATA
-    if alert:
-        if alert.acknowledged_ms is not None:
-            return Hold.ACKNOWLEDGED
-        return "" if alert.state == AlertPhase.FIRING else Hold.PENDING if alert.is_pending else Hold.RECOVERING
-    covered = problem.stored.acknowledged_severity if problem.stored else ""
-    if problem.status is ProblemStatus.ACKNOWLEDGED or (covered and RANKS[covered] <= RANKS[evidence.severity]):
+    if evidence.is_acknowledged:
         return Hold.ACKNOWLEDGED
+    if alert:
+        return "" if alert.state == AlertPhase.FIRING else Hold.PENDING if alert.is_pending else Hold.RECOVERING
     return "" if facts.has_fresh_data or problem.fault.kind == Kind.BROKER else Hold.NO_DATA

@@ -237,6 +237,9 @@ class RecipientList:
             self.update(row, began_ms=self._now_ms, due_ms=self._now_ms + delay_ms)
         elif is_further_loss and not evidence.hold and not row.escalation:
             self.update(row, due_ms=self._now_ms)
+        elif row.hold == Hold.SILENCED and not (evidence.is_silenced or row.escalation or row.is_event):
+            # It has outlasted its silence.
+            self.update(row, due_ms=self._now_ms)
         self.update(row, ended_ms=None, problem_key=evidence.key, topic=row.topic or evidence.topic)
         if source_queue and not row.group.startswith("incident:"):
             self.update(row, source_queue=source_queue)

@@ -14,6 +14,7 @@ from brokers.findings.endings import TURNED_INTO, End, find_endings
 from brokers.findings.models import Occurrence
 from brokers.notifications.message import MOST_OBJECTS, Message
 from brokers.notifications.text import layout
+from brokers.problems.links import get_alerts_url
 from brokers.registry.slots import BATCH
 
 _EVENT_ENDING = "This was a one-time event. Closing it doesn’t undo it."
@@ -26,9 +27,9 @@ def build_resolved_message(
     detected = [row for row in rows if row.alert_id is None]
     endings = _find_endings(detected, ending) if detected else {}
     parts = [_describe_problems(detected, endings, still)] if detected else []
-    history = reverse("pages:alert_history")
     parts += [
-        layout.describe_alerts(own, words.describe_resolved_alert, history) for own in layout.split_by_rule(alerts)
+        layout.describe_alerts(own, words.describe_resolved_alert, _get_alerts_path(own))
+        for own in layout.split_by_rule(alerts)
     ]
     subjects = layout.join_subjects(parts, rows)
     if subjects.queues or (len(rows) == 1 and _was_sent_alone(rows[0])):
@@ -49,6 +50,14 @@ def build_resolved_message(
         prefix = "Partly resolved" if is_partial else "Resolved"
     more = [_describe_others(subjects, rows, others)] if others else []
     return layout.build_message(Notification.Kind.RESOLVED, prefix, subjects, more, now_ms)
+
+
+def _get_alerts_path(alerts: Sequence[Alert]) -> str:
+    return (
+        get_alerts_url(alerts)
+        if len(alerts) == 1
+        else reverse("pages:broker_alert_history", args=[alerts[0].broker_id])
+    )
 
 
 def is_leftover(row: Recipient) -> bool:

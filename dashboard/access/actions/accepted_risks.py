@@ -3,17 +3,17 @@
 The broker itself is never changed.
 """
 
-import datetime as dt
 from collections.abc import Sequence
-from operator import attrgetter
 
 from django.db import transaction
 
-from brokers.access.accepted_risks import KEY, AcceptedRisk
+from brokers.alerts.silences import end_silence
 from brokers.core import clock
+from brokers.core.clock import DAY_MS
+from brokers.findings.expected.models import Origin, Silence
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
-from dashboard.access.queries.findings import TITLES
+from dashboard.access.queries.findings import TITLES, get_problem_code, split_open_and_accepted_findings
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
@@ -37,35 +37,44 @@ def accept_risks(actor: Actor, broker: Broker, findings: Sequence[AccessFinding]
     with act(
         actor, "access.accept_risk", needs=Role.ADMINISTRATOR, broker=broker, subject=first.user, intent=intent
     ) as done:
-        now = clock.now()
+        now_ms = clock.now_ms()
+        terms = {
+            "reason": reason,
+            "created_by": actor.who[:150],
+            "created_ms": now_ms,
+            "ends_ms": now_ms + days * DAY_MS,
+        }
         with transaction.atomic():
             # Lock the broker so that concurrent requests don't create duplicates.
             Broker.objects.select_for_update().get(pk=broker.pk)
-            AcceptedRisk.objects.filter(broker=broker, until__lte=now).delete()
-            accepted = set(AcceptedRisk.objects.filter(broker=broker).values_list(*KEY))
             rows = [
-                AcceptedRisk(
-                    **dict(zip(KEY, key, strict=True)),
+                Silence(
+                    origin=Origin.RISK,
                     broker=broker,
-                    reason=reason,
-                    accepted_by=actor.who[:150],
-                    accepted_at=now,
-                    until=now + dt.timedelta(days=days),
+                    vhost=finding.vhost,
+                    name=finding.user,
+                    fault=get_problem_code(finding),
+                    title=_describe_risk(finding),
+                    **terms,
                 )
-                for key in map(attrgetter(*KEY), findings)
-                if key not in accepted
+                for finding in split_open_and_accepted_findings(broker, findings)[0]
             ]
-            AcceptedRisk.objects.bulk_create(rows, batch_size=500)
+            Silence.objects.bulk_create(rows, batch_size=500)
         done.detail = f"Accepted for {days} days."
 
 
-def revoke_risk_acceptance(actor: Actor, risk: AcceptedRisk) -> None:
+def _describe_risk(finding: AccessFinding) -> str:
+    title = TITLES.get(finding.code, finding.code)
+    return f"{title} ({finding.permission} {finding.expression})" if finding.expression else title
+
+
+def revoke_risk_acceptance(actor: Actor, risk: Silence) -> None:
     """Turn an accepted risk back into an open finding. Raises RefusedError."""
     # A refused attempt would show the finding's user in the member's own audit log.
     require_role(actor.rights, Role.OPERATOR, risk.broker)
-    intent = {"code": risk.code, "finding": TITLES.get(risk.code, risk.code), "vhost": risk.vhost}
+    intent = {"finding": risk.title, "vhost": risk.vhost}
     with act(
-        actor, "access.reopen_risk", needs=Role.ADMINISTRATOR, broker=risk.broker, subject=risk.user, intent=intent
+        actor, "access.reopen_risk", needs=Role.ADMINISTRATOR, broker=risk.broker, subject=risk.name, intent=intent
     ) as done:
-        risk.delete()
+        end_silence(risk)
         done.detail = "Silence ended."

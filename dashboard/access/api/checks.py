@@ -8,7 +8,6 @@ from django.utils.html import strip_tags
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers.core import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
 from dashboard.access.queries.findings import filter_findings, split_open_and_accepted_findings
@@ -222,7 +221,7 @@ def list_access_findings(request: HttpRequest, broker_id: int, query: Query[Find
     every = wait_for_all_findings(access, _LONGEST_S)
     if every is None:
         raise ProblemError(503, "The findings for this broker are still being computed. Try again in a minute.")
-    unaccepted, _ = split_open_and_accepted_findings(access.broker, every, clock.now())
+    unaccepted, _ = split_open_and_accepted_findings(access.broker, every)
     findings = filter_findings(unaccepted, query.model_dump(include={"kind", "user", "vhost"}))
     return build_page(
         request, query, [_serialize_finding(finding, access) for finding in findings[query.page_slice]], len(findings)

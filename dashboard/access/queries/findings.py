@@ -1,16 +1,15 @@
 """Prepares security findings for display, each with an explanation and a link to its fix."""
 
-import datetime as dt
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Sized
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlencode
 
 from django.utils.safestring import SafeString
 
-from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.access.analysis.fixes import (
+    KEY,
     build_query_string_for_fix,
     build_query_string_for_suggestion,
     get_edit_label,
@@ -19,6 +18,10 @@ from brokers.access.analysis.fixes import (
 )
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.queue_findings import OVERREACH_CODES
+from brokers.alerts.silences import get_active_silences
+from brokers.core import clock
+from brokers.findings.expected.models import Origin, Silence
+from brokers.findings.faults import build_problem_code_for_permission_issue
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.access.queries.markup import render_quoted_text_as_code
@@ -154,22 +157,24 @@ class FindingsPage:
     after: int = 0
 
 
+def get_problem_code(finding: AccessFinding) -> str:
+    return build_problem_code_for_permission_issue(get_finding_key(finding))
+
+
 def split_open_and_accepted_findings(
-    broker: Broker, findings: Iterable[AccessFinding], now: dt.datetime
-) -> tuple[list[AccessFinding], list[AcceptedRisk]]:
+    broker: Broker, findings: Iterable[AccessFinding]
+) -> tuple[list[AccessFinding], list[tuple[AccessFinding, Silence]]]:
     """Split findings into those that are open and those that were accepted as known risks."""
-    accepted = {get_finding_key(risk): risk for risk in AcceptedRisk.objects.filter(broker=broker, until__gt=now)}
-    if not accepted:
-        return list(findings), []
+    active = get_active_silences(clock.now_ms())
+    accepted = {one.fault: one for one in active if one.origin == Origin.RISK and one.broker_id == broker.pk}
+    # Building a code is too slow to do for every finding of a large broker.
+    places = {(risk.name, risk.vhost) for risk in accepted.values()}
     still, risks = [], []
-    # Building a key is too slow to do for every finding of a large broker.
-    places = {(risk.user, risk.vhost) for risk in accepted.values()}
     for finding in findings:
-        risk = accepted.get(get_finding_key(finding)) if (finding.user, finding.vhost) in places else None
-        if risk is None:
-            still.append(finding)
+        if (finding.user, finding.vhost) in places and (risk := accepted.get(get_problem_code(finding))):
+            risks.append((finding, risk))
         else:
-            risks.append(risk)
+            still.append(finding)
     return still, risks
 
 
@@ -194,7 +199,7 @@ def _get_grouping_key(finding: AccessFinding) -> tuple[str, ...]:
 def build_findings_page(
     index: PermissionIndex,
     findings: Sequence[AccessFinding],
-    accepted: Sequence[AcceptedRisk],
+    accepted: Sized,
     params: Mapping[str, str],
 ) -> FindingsPage:
     """Return one page of security findings, filtered by the `kind`, `user` and `vhost` parameters."""

@@ -58,7 +58,7 @@ def wait_for_findings(index: PermissionIndex, patience_s: float) -> Sequence[Acc
     full = [finding for finding in findings.distinct if finding.code == "everything"]
     if not full or of_broker.broker is None:
         return visible
-    unaccepted, _ = split_open_and_accepted_findings(of_broker.broker, full, clock.now())
+    unaccepted, _ = split_open_and_accepted_findings(of_broker.broker, full)
     return drop_covered_findings(visible, set(full).difference(unaccepted))
 
 

@@ -4,15 +4,13 @@ from http import HTTPStatus
 
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, redirect, render
+from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.http import require_http_methods, require_POST, require_safe
+from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers.access.accepted_risks import KEY, AcceptedRisk
-from brokers.access.analysis.fixes import get_finding_key
+from brokers.access.analysis.fixes import KEY, get_finding_key
 from brokers.access.live import REVOKED_ACCESS
-from brokers.core import clock
 from dashboard.access.actions import accepted_risks
 from dashboard.access.forms.checks import AcceptRiskForm
 from dashboard.access.queries.csv_export import build_findings_table
@@ -28,10 +26,9 @@ from dashboard.access.queries.markup import render_quoted_text_as_code
 from dashboard.access.queries.visible_permissions import VisibleAccess
 from dashboard.access.views.permissions import build_csv_download, build_tab_context, get_access_or_error_page
 from dashboard.accounts.audit import get_request_actor
-from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404
+from dashboard.accounts.guards import get_broker_and_require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.core.in_place import get_dialog_parent_url
-from dashboard.core.responses import sanitize_local_path
 
 # How long the page waits. On a larger broker, it loads the findings afterwards.
 _PATIENCE_S = 1.5
@@ -51,7 +48,7 @@ def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse
         return render(request, "access/findings.html", build_tab_context(request, access, None))
     filters = request.GET.dict()
     unaccepted, accepted = split_open_and_accepted_findings(
-        access.broker, filter_findings_by_vhost(findings, filters.pop("vhost", "")), clock.now()
+        access.broker, filter_findings_by_vhost(findings, filters.pop("vhost", ""))
     )
     if is_export:
         return build_csv_download(access, build_findings_table(filter_findings(unaccepted, filters)), "findings")
@@ -72,9 +69,7 @@ def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
         return access
     entered = request.POST if request.method == "POST" else request.GET
     key = tuple(entered.get(name, "") for name in KEY)
-    unaccepted, _ = split_open_and_accepted_findings(
-        access.broker, wait_for_all_findings(access, _LONGEST_S) or (), clock.now()
-    )
+    unaccepted, _ = split_open_and_accepted_findings(access.broker, wait_for_all_findings(access, _LONGEST_S) or ())
     finding = next((finding for finding in unaccepted if _is_same_key(get_finding_key(finding), key)), None)
     if finding is None:
         raise Http404("This risk no longer exists, or is already silenced.")
@@ -103,19 +98,6 @@ def _is_same_key(first: tuple[str, ...], second: tuple[str, ...]) -> bool:
     return all(one.splitlines() == other.splitlines() for one, other in zip(first, second, strict=True))
 
 
-@require_POST
-def reopen_finding(request: HttpRequest, broker_id: int, risk_id: int) -> HttpResponse:
-    """Withdraw the acceptance of a risk, so that its finding is listed as open again."""
-    broker = get_broker_or_404(get_request_rights(request), broker_id)
-    accepted_risks.revoke_risk_acceptance(
-        get_request_actor(request), get_object_or_404(AcceptedRisk, broker=broker, pk=risk_id)
-    )
-    messages.success(request, "The risk is no longer silenced.")
-    return redirect(
-        sanitize_local_path(request.POST.get("back", "")) or reverse("pages:access_findings", args=[broker_id])
-    )
-
-
 def build_findings_context(
     request: HttpRequest, access: VisibleAccess, *, user: str = "", vhost: str = ""
 ) -> dict[str, object]:
@@ -124,7 +106,7 @@ def build_findings_context(
     The list of findings is empty while they are still being computed.
     """
     findings = wait_for_all_findings(access, _PATIENCE_S / 10)
-    unaccepted, _ = split_open_and_accepted_findings(access.broker, findings or (), clock.now())
+    unaccepted, _ = split_open_and_accepted_findings(access.broker, findings or ())
     concerning = [finding for finding in filter_findings_by_vhost(unaccepted, vhost) if user in {"", finding.user}]
     # These pages list the open connections separately.
     concerning = [finding for finding in concerning if finding.code != REVOKED_ACCESS]
@@ -140,5 +122,4 @@ def build_findings_context(
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/access/findings", security_findings_page, name="access_findings"),
     path("brokers/<id:broker_id>/access/findings/accept", accept_risk, name="access_accept"),
-    path("brokers/<id:broker_id>/access/findings/<id:risk_id>/reopen", reopen_finding, name="access_reopen"),
 ]

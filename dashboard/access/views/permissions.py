@@ -90,7 +90,7 @@ def get_security_findings_if_ready(access: VisibleAccess, vhost: str) -> Sequenc
     return (
         None
         if findings is None
-        else split_open_and_accepted_findings(access.broker, filter_findings_by_vhost(findings, vhost), clock.now())[0]
+        else split_open_and_accepted_findings(access.broker, filter_findings_by_vhost(findings, vhost))[0]
     )
 
 

@@ -1,15 +1,19 @@
 """Audited actions on alerts: acknowledging and silencing."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
-from django.http import Http404
-
 from brokers.alerts import silences
-from brokers.alerts.models import OPEN, Alert, Rule, Silence
+from brokers.alerts.models import Alert, Rule
+from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
-from brokers.core.units.patterns import escape_glob, unescape_glob
+from brokers.core.severity import get_highest_severity
+from brokers.core.units.patterns import escape_glob
+from brokers.findings.expected.models import Silence
+from brokers.findings.models import AcknowledgmentScope
+from brokers.problems.acknowledgments import Acknowledgment, store_acknowledgment
+from brokers.problems.broker_problems import load_broker_problems
+from brokers.problems.sources import ProblemSelection
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
@@ -21,33 +25,31 @@ from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Rights, Role
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
-from dashboard.alerts.queries.visible_alerts import can_view_alert, get_alert_vhost
 
 
-def acknowledge_alerts(actor: Actor, alerts: Sequence[Alert], comment: str = "") -> int:
-    """Acknowledge alerts to stop further notifications, and return how many were open.
-
-    Writes one audit log entry per vhost, because permissions are granted per vhost.
-    """
-    places: dict[tuple[Broker, str], list[Alert]] = {}
-    for alert in alerts:
-        if not can_view_alert(actor.rights, alert):
-            raise Http404("This alert does not exist, or you don't have access to it.")
-        places.setdefault((alert.broker, get_alert_vhost(alert)), []).append(alert)
-    count = 0
-    for (broker, vhost), some in places.items():
-        subject = some[0].object if len(some) == 1 else f"{len(some)} alerts"
-        listed = some[:100]
-        intent = {"comment": comment, "alerts": [one.pk for one in listed], "names": [one.object for one in listed]}
-        with act(
-            actor, "alert.acknowledge", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject, intent=intent
-        ):
-            for first in range(0, len(some), 500):
-                ids = [alert.pk for alert in some[first : first + 500]]
-                count += Alert.objects.filter(pk__in=ids, state__in=OPEN).update(
-                    acknowledged_ms=clock.now_ms(), acknowledged_by=actor.who[:150], comment=comment[:4000]
-                )
-    return count
+def acknowledge_alert(actor: Actor, alert: Alert, comment: str = "") -> bool:
+    """Acknowledge an alert's problem up to the alert's severity. Return False if the alert has ended."""
+    fault = get_problem_identity_for_alert(alert)
+    intent = {"comment": comment, "alerts": [alert.pk], "names": [alert.object]}
+    with act(
+        actor,
+        "alert.acknowledge",
+        needs=Role.OPERATOR,
+        broker=alert.broker,
+        vhost=fault.vhost,
+        subject=alert.object,
+        intent=intent,
+    ):
+        now_ms = clock.now_ms()
+        listed = load_broker_problems(alert.broker, now_ms, ProblemSelection(fault.vhost, fault.kind, fault.name))
+        problem = next((one for one in listed.problems if any(own.id == alert.pk for own in one.alerts)), None)
+        if problem is None:
+            return False
+        covered = problem.stored.acknowledged_severity if problem.stored else ""
+        severity = get_highest_severity([alert.severity, covered or alert.severity])
+        given = Acknowledgment(now_ms, actor.who[:150], comment, AcknowledgmentScope.PROBLEM)
+        store_acknowledgment([problem], given, severity, now_ms)
+    return True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,8 +109,8 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
             by_whom=actor.who,
             starts_ms=document.starts_ms,
             rule=rule,
-            broker=escape_glob(broker.name) if broker else "",
-            vhost=escape_glob(document.vhost),
+            broker=broker,
+            vhost=document.vhost,
             selection=document.selection,
         )
 
@@ -160,12 +162,21 @@ def _vhost_exists_on_broker(broker: Broker, vhost: str) -> bool:
         return False
 
 
-def end_silence(actor: Actor, silence: Silence) -> None:
-    """End a silence now. Requires the same role as creating it."""
-    name = unescape_glob(silence.broker)
-    broker = Broker.objects.filter(name=name).first() if name else None
-    vhost = unescape_glob(silence.vhost) if broker else ""
+def end_silence(actor: Actor, silence: Silence, *, keep_series: bool = False) -> None:
+    """End a silence now, or only its current weekly period. Requires the same role as creating it."""
     subject = _name_objects(silence.selection) or silence.reason
     intent = {"reason": silence.reason, "rule": silence.rule.name if silence.rule else ""}
-    with act(actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject, intent=intent):
-        silences.end_silence(silence)
+    with act(
+        actor,
+        "alert.unsilence",
+        needs=Role.OPERATOR,
+        broker=silence.broker,
+        vhost=silence.vhost,
+        subject=subject,
+        intent=intent,
+    ) as done:
+        if keep_series and silence.weekly:
+            silences.end_period(silence)
+            done.detail = "Ended only the current period."
+        else:
+            silences.end_silence(silence)

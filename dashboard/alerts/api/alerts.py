@@ -10,7 +10,7 @@ from brokers.alerts.models import OPEN, Alert
 from brokers.alerts.silences import SilenceError, list_unended_silences, select_unended_silences
 from brokers.alerts.values.current_values import refresh_alert_values
 from brokers.core import clock
-from brokers.registry.models import Broker
+from brokers.findings.expected.models import Origin
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.alerts.actions import alerts as acting
@@ -44,7 +44,7 @@ def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, An
     alerts = Alert.objects.filter(state__in=[query.state] if query.state else OPEN).order_by("-began_ms", "-id")
     ids = list_visible_alert_ids(get_api_rights(request), alerts.filter(**filters))
     page_ids = ids[query.page_slice]
-    rows = Alert.objects.select_related("rule", "broker").in_bulk(page_ids)
+    rows = Alert.objects.select_related("rule", "broker", "occurrence").in_bulk(page_ids)
     moment = clock.now_ms()
     refresh_alert_values(rows.values(), moment)
     return build_page(request, query, [serialize_alert(rows[pk], moment) for pk in page_ids if pk in rows], len(ids))
@@ -63,8 +63,8 @@ def get_alert(request: HttpRequest, alert_id: int) -> AlertItem:
     summary="Acknowledge an alert",
 )
 def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement) -> AlertItem:
-    """Acknowledge an alert to stop repeat notifications. Requires the operator role on its vhost or broker."""
-    if not acting.acknowledge_alerts(get_api_actor(request), [_get_alert_or_404(request, alert_id)], body.comment):
+    """Acknowledge an alert's problem up to the alert's severity. Requires the operator role on its vhost or broker."""
+    if not acting.acknowledge_alert(get_api_actor(request), _get_alert_or_404(request, alert_id), body.comment):
         raise ProblemError(409, "This alert is already resolved.")
     return _serialize_alert_with_current_value(_get_alert_or_404(request, alert_id))
 
@@ -73,11 +73,9 @@ def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement
 def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List active and scheduled silences, sorted by end time."""
     person = get_api_rights(request)
-    silences = [silence for silence in list_unended_silences(clock.now_ms()) if can_view_silence(person, silence)]
-    names = dict(Broker.objects.values_list("name", "pk"))
-    return build_page(
-        request, query, [serialize_silence(silence, names) for silence in silences[query.page_slice]], len(silences)
-    )
+    own = (silence for silence in list_unended_silences(clock.now_ms()) if silence.origin == Origin.USER)
+    silences = [silence for silence in own if can_view_silence(person, silence)]
+    return build_page(request, query, [serialize_silence(one) for one in silences[query.page_slice]], len(silences))
 
 
 @router.post("/alerts/silences", operation_id="add_silence", response={201: SilenceItem}, summary="Silence alerts")
@@ -102,15 +100,15 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
     except SilenceError as error:
         raise ProblemError(422, errors=error.problems) from error
     response.headers["Location"] = f"{API_ROOT}/alerts/silences/{silence.pk}"
-    return Status(HTTPStatus.CREATED, serialize_silence(silence, dict(Broker.objects.values_list("name", "pk"))))
+    return Status(HTTPStatus.CREATED, serialize_silence(silence))
 
 
 @router.delete(
     "/alerts/silences/{id:silence_id}", operation_id="end_silence", response={204: None}, summary="End a silence"
 )
 def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
-    """End a silence now."""
-    silence = select_unended_silences(clock.now_ms()).filter(pk=silence_id).first()
+    """End a silence now. A weekly one doesn't repeat."""
+    silence = select_unended_silences(clock.now_ms()).filter(pk=silence_id, origin=Origin.USER).first()
     if silence is None or not can_view_silence(get_api_rights(request), silence):
         raise Http404("Silence not found, or you don't have access to it.")
     acting.end_silence(get_api_actor(request), silence)
@@ -124,7 +122,7 @@ def _serialize_alert_with_current_value(alert: Alert) -> AlertItem:
 
 
 def _get_alert_or_404(request: HttpRequest, alert_id: int) -> Alert:
-    alert = Alert.objects.select_related("rule", "broker").filter(pk=alert_id).first()
+    alert = Alert.objects.select_related("rule", "broker", "occurrence").filter(pk=alert_id).first()
     if alert is None or not can_view_alert(get_api_rights(request), alert):
         raise Http404("Alert not found, or you don't have access to it.")
     return alert

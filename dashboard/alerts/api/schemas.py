@@ -5,14 +5,14 @@ from typing import Any, Literal, cast
 from ninja import Schema
 from pydantic import Field
 
-from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, Silence
+from brokers.alerts.models import Alert, AlertPhase, Channel, Rule
 from brokers.alerts.rules.document import RuleDocument, RuleSeverity, rule_to_document
 from brokers.alerts.rules.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.alerts.silences import get_weekly_hours
 from brokers.alerts.text import words
 from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.severity import Severity
-from brokers.core.units.patterns import unescape_glob
+from brokers.findings.expected.models import Silence
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.channels.kinds import KINDS
 from dashboard.accounts.api.broker_names import BrokerId
@@ -235,6 +235,7 @@ def serialize_rule(rule: Rule) -> dict[str, Any]:
 
 def serialize_alert(alert: Alert, now_ms: int) -> AlertItem:
     ended = alert.state == AlertPhase.ENDED
+    problem = alert.acknowledged_problem
     return AlertItem(
         id=alert.pk,
         rule_id=alert.rule_id,
@@ -252,14 +253,13 @@ def serialize_alert(alert: Alert, now_ms: int) -> AlertItem:
         fired_at=format_timestamp(alert.fired_ms),
         ended_at=format_timestamp(alert.ended_ms),
         ending=words.get_ending(alert),
-        acknowledged_at=format_timestamp(alert.acknowledged_ms),
-        acknowledged_by=alert.acknowledged_by,
-        comment=alert.comment,
+        acknowledged_at=format_timestamp(problem.acknowledged_ms) if problem else None,
+        acknowledged_by=problem.acknowledged_by if problem else "",
+        comment=problem.comment if problem else "",
     )
 
 
-def serialize_silence(silence: Silence, broker_ids: dict[str, int]) -> SilenceItem:
-    """Serialize a silence. `broker_ids` maps broker names to IDs."""
+def serialize_silence(silence: Silence) -> SilenceItem:
     return SilenceItem(
         id=silence.pk,
         reason=silence.reason,
@@ -268,8 +268,8 @@ def serialize_silence(silence: Silence, broker_ids: dict[str, int]) -> SilenceIt
         ends_at=format_timestamp(silence.ends_ms) or "",
         weekly=get_weekly_hours(silence),
         rule_id=silence.rule_id,
-        broker_id=broker_ids.get(unescape_glob(silence.broker)),
-        vhost=unescape_glob(silence.vhost) or None,
+        broker_id=silence.broker_id,
+        vhost=silence.vhost or None,
         **silence.selection.to_fields("object"),
         problem=silence.title,
         severity=silence.severity or None,

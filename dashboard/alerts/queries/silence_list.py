@@ -1,84 +1,43 @@
-"""The silences that a user can see."""
+"""Describes silences, and decides who can see and end them."""
 
-from collections.abc import Mapping
-from fnmatch import fnmatchcase
-from itertools import islice
-
-from django.db.models import prefetch_related_objects
-
-from brokers.alerts.models import Silence
-from brokers.alerts.silences import list_unended_silences, select_unended_silences
 from brokers.core.text.formats import format_display_name
 from brokers.core.text.wording import format_truncated_list
-from brokers.core.units.patterns import unescape_glob
+from brokers.findings.expected.models import Origin, Silence, Until
 from brokers.findings.faults import FINDING_PREFIX
-from brokers.registry.models import Broker
-from dashboard.accounts.rights import Rights, Role
-from dashboard.alerts.queries.visible_alerts import can_view_alerts_in_vhost
-
-_ENDED_SHOWN, _ENDED_READ = 20, 500
-
-
-def list_visible_silences(rights: Rights, broker_ids: Mapping[str, int], vhost: str, now_ms: int) -> list[Silence]:
-    """Return the active and scheduled silences for the given brokers and vhost, followed by recently ended ones."""
-    shown = [one for one in list_unended_silences(now_ms) if _should_list_silence(rights, one, broker_ids, vhost)]
-    ended = Silence.objects.filter(ends_ms__lte=now_ms).exclude(pk__in=[one.pk for one in shown if one.weekly])
-    recent = ended.order_by("-ends_ms")[:_ENDED_READ]
-    shown += islice((one for one in recent if _should_list_silence(rights, one, broker_ids, vhost)), _ENDED_SHOWN)
-    prefetch_related_objects(shown, "rule")
-    return shown
-
-
-def count_silences(rights: Rights, broker_ids: Mapping[str, int], vhost: str, now_ms: int) -> int:
-    """Count the active and scheduled silences for the given brokers and vhost.
-
-    `broker_ids` maps broker names to IDs.
-    """
-    return sum(_should_list_silence(rights, one, broker_ids, vhost) for one in select_unended_silences(now_ms))
+from dashboard.accounts.rights import Permission, Rights, Role
 
 
 def can_view_silence(rights: Rights, silence: Silence) -> bool:
-    name = unescape_glob(silence.broker)
-    broker_id = Broker.objects.filter(name=name).values_list("pk", flat=True).first() if name else None
-    return _can_view_silence_on_broker(rights, silence, broker_id)
+    # Problems with permissions name the broker's users.
+    role = Role.OPERATOR if silence.fault.startswith(FINDING_PREFIX) else Role.VIEWER
+    return rights.has_role(role, silence.broker_id, silence.vhost or None)
 
 
-def _should_list_silence(rights: Rights, silence: Silence, broker_ids: Mapping[str, int], vhost: str) -> bool:
-    return (
-        (not silence.broker or any(fnmatchcase(name, silence.broker) for name in broker_ids))
-        and (not vhost or not silence.vhost or fnmatchcase(vhost, silence.vhost))
-        and _can_view_silence_on_broker(rights, silence, broker_ids.get(unescape_glob(silence.broker)))
-    )
-
-
-def _can_view_silence_on_broker(rights: Rights, silence: Silence, broker_id: int | None) -> bool:
-    vhost = unescape_glob(silence.vhost)
-    if silence.fault.startswith(FINDING_PREFIX):
-        return rights.has_role(Role.OPERATOR, broker_id, vhost or None)
-    return rights.has_role(Role.VIEWER) or (
-        broker_id is not None and can_view_alerts_in_vhost(rights, broker_id, vhost)
-    )
+def can_end_silence(rights: Rights, silence: Silence) -> bool:
+    if silence.until == Until.UNDONE:
+        return rights.has_permission(Permission.PEEK, silence.broker_id or 0, silence.vhost)
+    if silence.origin == Origin.RISK:
+        return rights.has_role(Role.ADMINISTRATOR, silence.broker_id)
+    return silence.origin != Origin.TEAM and rights.has_role(Role.OPERATOR, silence.broker_id, silence.vhost or None)
 
 
 def describe_silence(silence: Silence) -> str:
-    """Describe which alerts a silence covers.
-
-    For example, `All problems on payments.capture in payments on shop-prod` names a queue, its vhost and its broker.
-    """
+    """Return text such as `All problems on payments.capture in payments on shop-prod`."""
     selection = silence.selection
-    broker, vhost, name = (
-        format_display_name(unescape_glob(pattern) or pattern) if pattern else ""
-        for pattern in (silence.broker, silence.vhost, "".join(selection.include))
-    )
-    if not selection.is_one_pattern:
+    if silence.kind == "vhost" and silence.name:
+        name = ""
+    elif names := sorted(silence.exact_names):
+        name = format_truncated_list([format_display_name(one) for one in names[:3]], len(names))
+    elif selection.is_one_pattern:
+        name = "".join(map(format_display_name, selection.include))
+    else:
         name = selection.describe("queues" if selection.is_queues_only else "objects")
-    if silence.names:
-        name = format_truncated_list([format_display_name(one) for one in silence.names[:3]], len(silence.names))
     what = silence.title or (silence.rule.name if silence.rule else "All problems")
-    return describe_target(what, name, vhost, broker)
+    return describe_target(what, name, silence.vhost, silence.broker.name if silence.broker else "")
 
 
 def describe_target(what: str, name: str, vhost: str, broker: str) -> str:
-    """Join display names as in `No consumers on orders in shop on prod`. Empty ones are left out."""
-    parts = (("on", name), ("in" if name else "in vhost", vhost), ("on", broker))
-    return " ".join([what, *(f"{word} {value}" for word, value in parts if value)])
+    """Join names as in `No consumers on orders in shop on prod`. Empty ones are left out."""
+    places = (("in" if name else "in vhost", vhost), ("on", broker))
+    parts = [f"{word} {format_display_name(value)}" for word, value in places if value]
+    return " ".join([what, *([f"on {name}"] if name else []), *parts])

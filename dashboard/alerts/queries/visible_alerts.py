@@ -6,13 +6,11 @@ needs access to the whole broker.
 
 from django.db.models import Case, F, QuerySet, When
 
-from brokers.alerts.models import Alert, AlertPhase
+from brokers.alerts.models import Alert
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
 
-# A recovering alert counts as firing until it is resolved.
-FIRING = (AlertPhase.FIRING, AlertPhase.RECOVERING)
 # A query expression for an alert's vhost, which is empty for nodes and brokers.
 PLACE = Case(When(kind=Kind.VHOST.value, then=F("object")), default=F("vhost"))
 

@@ -76,7 +76,7 @@ def edit_broker(actor: Actor, broker: Broker, entered: form.SubmittedBrokerSetti
         with transaction.atomic():
             edited = services.edit_broker(broker.pk, settings, broker.revision)
             if edited.name != before.name:
-                rule_storage.rename_broker_in_rules_and_silences(edited, before.name)
+                rule_storage.rename_broker_in_rules(edited, before.name)
                 team_storage.update_teams_for_renamed_broker(before.name, edited.name)
         old, new = ({name: getattr(version, name) for name in changed} for version in (before, settings))
         done.record_change(old, new)

@@ -3,20 +3,20 @@
 from collections.abc import Iterator
 
 from brokers.core import clock
-from brokers.findings.models import SystemProblem
+from brokers.findings.system import SystemKind
 from dashboard.common.process_checks.finding import Finding
 from dashboard.integrations.cli.output import escape_for_terminal
 from dashboard.problems.system.report import summarize_status
 from dashboard.problems.system.status import read_system_status
 
-Kind = SystemProblem.Kind
 _AREAS: dict[str, str] = {
-    Kind.TASK: "Tasks",
-    Kind.STALL: "Tasks",
-    Kind.CHANNEL: "Channels",
-    Kind.BACKUP: "Backups",
-    Kind.DISK: "Data disk",
-    Kind.TOKEN: "API tokens",
+    SystemKind.TASK: "Tasks",
+    SystemKind.STALL: "Tasks",
+    SystemKind.CHANNEL: "Channels",
+    SystemKind.SILENCE: "Channels",
+    SystemKind.BACKUP: "Backups",
+    SystemKind.DISK: "Data disk",
+    SystemKind.TOKEN: "API tokens",
 }
 
 

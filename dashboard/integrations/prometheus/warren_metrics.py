@@ -8,7 +8,7 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from brokers.findings.models import SystemProblem
+from brokers.findings.system import SystemKind
 from brokers.jobs.periodic.parts import run_part
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
@@ -35,7 +35,7 @@ class SystemMetricsCollector(Collector):
     def _iter_metrics(self) -> Iterator[Metric]:
         status = self.status
         yield _build_health_gauge(is_healthy=not status.heartbeat_blockers)
-        counts = {kind: sum(one.kind == kind for one in status.problems) for kind in SystemProblem.Kind.values}
+        counts = {kind: sum(one.kind == kind for one in status.problems) for kind in SystemKind.values}
         yield _build_gauge("system_problems", "Open problems of Warren itself.", "kind", counts)
         failing = {task.name: task.is_failing for task in status.tasks}
         yield _build_gauge("task_failing", "1 if the background task keeps failing.", "task", failing)

@@ -19,7 +19,6 @@ from brokers.access.live import LiveAccess
 from brokers.access.live_reading import fetch_live_access
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError, parse_edits
-from brokers.core import clock
 from brokers.core.text_encoding import FileError
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
@@ -90,7 +89,7 @@ class _LocalTransport:
         if file:
             findings += check_definitions_file(file)
         if self.broker:
-            findings, accepted = split_open_and_accepted_findings(self.broker, findings, clock.now())
+            findings, accepted = split_open_and_accepted_findings(self.broker, findings)
             if accepted:
                 print_to_stderr(f"{format_count_with_noun(len(accepted), 'accepted risk')} not shown.")
         return [msgspec.to_builtins(finding) for finding in findings]

@@ -9,6 +9,7 @@ from contextlib import AbstractContextManager, suppress
 from django.db import transaction
 
 from brokers.core import clock
+from brokers.findings.expected.models import Silence, Until
 from brokers.jobs.models import LIVE
 from brokers.jobs.services import BusyError, JobEndedError, cancel_job
 from brokers.messages.index.changes import mark_changed
@@ -101,11 +102,24 @@ def set_group_silenced(actor: Actor, group: FailureGroup, *, silenced: bool) -> 
         actor, "describe_group", group.broker, group.vhost, group.queue, group=group.key
     ) as done:
         with transaction.atomic():
-            if FailureGroup.objects.filter(pk=group.pk, silenced=not silenced).update(silenced=silenced):
-                kind = GroupEvent.Kind.SILENCED if silenced else GroupEvent.Kind.UNSILENCED
-                group.events.create(kind=kind, at_ms=clock.now_ms(), by_whom=actor.who[:150])
-        group.silenced = silenced
+            group.refresh_from_db(fields=["silence"], from_queryset=FailureGroup.objects.select_for_update())
+            if silenced != group.silenced:
+                _toggle_silence(group, actor.who[:150])
         done.detail = "Silenced the group." if silenced else "Unsilenced the group."
+
+
+def _toggle_silence(group: FailureGroup, who: str) -> None:
+    now_ms = clock.now_ms()
+    former = Silence.objects.filter(pk=group.silence_id or 0)
+    place = {"broker_id": group.broker_id, "vhost": group.vhost, "kind": "queue", "name": group.queue}
+    silence = Silence(until=Until.UNDONE, title="Failure group", created_by=who, created_ms=now_ms, **place)
+    if not group.silenced:
+        silence.save()
+    group.silence_id = silence.pk
+    group.save(update_fields=["silence"])
+    former.filter(groups=None).delete()
+    kind = GroupEvent.Kind.SILENCED if group.silenced else GroupEvent.Kind.UNSILENCED
+    group.events.create(kind=kind, at_ms=now_ms, by_whom=who)
 
 
 def _begin_audited_scan_action(

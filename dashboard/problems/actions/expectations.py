@@ -10,8 +10,8 @@ from brokers.core import clock
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings, invalidate_current_findings
 from brokers.findings.expected.levels import format_level
-from brokers.findings.expected.matching import Origin, build_expectation, can_recur
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.matching import build_expectation, can_recur
+from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.finding import Finding
 from brokers.problems.problem import Problem
 from brokers.registry.models import Broker
@@ -56,15 +56,15 @@ def get_finding(problem: Problem) -> Finding:
     raise ActionRefusedError("This problem is no longer detected.")
 
 
-def mark_as_expected(actor: Actor, broker: Broker, finding: Finding, terms: Terms) -> Expectation:
+def mark_as_expected(actor: Actor, broker: Broker, finding: Finding, terms: Terms) -> Silence:
     """Record a finding's level, replacing any earlier expectation. Raises InvalidExpectationError."""
     row = build_expectation(broker.pk, finding, Origin.USER, clock.now_ms())
-    row.who = actor.who[:150]
+    row.created_by = actor.who[:150]
     row.reason = terms.reason
     row.recurring = terms.recurring
     if terms.up_to != "default":
         row.up_to = terms.up_to
-    with _audit(actor, "problem.expect", broker, row):
+    with _audit(actor, "problem.expect", row):
         _validate(finding, terms)
         replace_expectation(row)
     if terms.included:
@@ -85,9 +85,9 @@ def _validate(finding: Finding, terms: Terms) -> None:
         raise InvalidExpectationError("up_to", f"The level is now {level}. Enter a higher number.")
 
 
-def mark_as_unexpected(actor: Actor, row: Expectation) -> None:
+def mark_as_unexpected(actor: Actor, row: Silence) -> None:
     """Undo an expectation, or answer a question with no. If the fault still exists, it is a problem again."""
-    with _audit(actor, "problem.unexpect", row.broker, row), transaction.atomic():
+    with _audit(actor, "problem.unexpect", row), transaction.atomic():
         if row.origin == Origin.TEAM:
             raise ActionRefusedError("A team file silences this problem. Remove the entry from that file.")
         row.origin = Origin.REJECTED
@@ -112,7 +112,7 @@ def set_work_pattern(
         update_queue_profile(broker, vhost, name, {**after, "work_reason": reason}, actor.who)
         apply_work_overrides([broker])
         select_unused_mark(broker.pk, vhost, name).delete()
-        Expectation.objects.filter(broker=broker, vhost=vhost, name=name, origin=Origin.WORK_PATTERN).delete()
+        Silence.expectations.filter(broker=broker, vhost=vhost, name=name, origin=Origin.WORK_PATTERN).delete()
         if pattern:
             _hide_until_pattern_applies(actor, broker, vhost, name)
         invalidate_current_findings(broker.pk)
@@ -124,7 +124,7 @@ def _hide_until_pattern_applies(actor: Actor, broker: Broker, vhost: str, name: 
     for finding in get_current_findings(broker.pk).by_queue.get((vhost, name), ()):
         if has_work_pattern(finding) and not finding.is_expected:
             row = build_expectation(broker.pk, finding, Origin.WORK_PATTERN, clock.now_ms())
-            row.who = actor.who[:150]
+            row.created_by = actor.who[:150]
             replace_expectation(row)
 
 
@@ -134,9 +134,9 @@ def mark_as_unused(actor: Actor, broker: Broker, queue: VisibleQueue, reason: st
     mark_as_expected(actor, broker, finding, Terms(reason=reason, recurring=True))
 
 
-def _audit(actor: Actor, action: str, broker: Broker, row: Expectation) -> AbstractContextManager[AuditedAction]:
+def _audit(actor: Actor, action: str, row: Silence) -> AbstractContextManager[AuditedAction]:
     # Viewers may see the subject, but not the names of a broker's users.
     subject = row.title if is_for_operators(row) else row.name or row.title
-    terms = {name: getattr(row, name) for name in ("code", "reason", "level", "unit", "recurring")}
-    intent = {"problem": row.title, "up_to": row.known_up_to, **terms}
-    return act(actor, action, needs=Role.OPERATOR, broker=broker, vhost=row.vhost, subject=subject, intent=intent)
+    terms = {name: getattr(row, name) for name in ("reason", "level", "unit", "recurring")}
+    intent = {"problem": row.title, "code": row.fault, "up_to": row.known_up_to, **terms}
+    return act(actor, action, needs=Role.OPERATOR, broker=row.broker, vhost=row.vhost, subject=subject, intent=intent)

@@ -6,14 +6,14 @@ from contextlib import AbstractContextManager
 from django.db import models, transaction
 
 from brokers.alerts import silences
-from brokers.alerts.models import Silence
 from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.severity import RANKS
 from brokers.core.units.patterns import escape_glob
 from brokers.findings.current import invalidate_current_findings
 from brokers.findings.events import close_acknowledged_events
-from brokers.findings.models import AcknowledgmentScope, Occurrence, Source
+from brokers.findings.expected.models import Silence
+from brokers.findings.models import AcknowledgmentScope, Source
 from brokers.problems.acknowledgments import (
     Acknowledgment,
     remove_acknowledgment,
@@ -21,9 +21,7 @@ from brokers.problems.acknowledgments import (
     store_acknowledgment,
 )
 from brokers.problems.problem import Problem, ProblemStatus
-from brokers.problems.tracking import build_problem_record
 from brokers.registry.selection import NameSelection
-from brokers.registry.slots import BATCH
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 from dashboard.alerts.actions.alerts import describe_period
@@ -67,8 +65,6 @@ def _acknowledge_similar(
         if inactive := next((problem for problem in problems if not problem.active), None):
             raise ActionRefusedError(f"This problem is {inactive.status.value}, so it can’t be acknowledged.")
         now = clock.now_ms()
-        new = [build_problem_record(problem, now, after_gap=True) for problem in problems if problem.stored is None]
-        Occurrence.objects.bulk_create(new, ignore_conflicts=True, batch_size=BATCH)
         store_acknowledgment(problems, Acknowledgment(now, actor.who[:150], comment, scope), severity, now)
         if close_acknowledged_events(problems[0].broker.pk):
             invalidate_current_findings(problems[0].broker.pk)
@@ -150,8 +146,8 @@ def _create_silences(
                 ends_ms=ends_ms,
                 weekly=weekly,
                 by_whom=actor.who,
-                broker=escape_glob(first.broker.name),
-                vhost=escape_glob(first.fault.vhost),
+                broker=first.broker,
+                vhost=first.fault.vhost,
                 selection=NameSelection.from_fields(pattern if names else ""),
                 fault=code,
                 title=first.title if code else "",

@@ -8,7 +8,8 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.core import clock
-from brokers.findings.expected.matching import Origin, recurs_by_default
+from brokers.findings.expected.matching import recurs_by_default
+from brokers.findings.expected.models import Origin, Silence, Until
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
@@ -17,12 +18,12 @@ from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 from dashboard.problems.actions import expectations as acting
 from dashboard.problems.queries.expectations import (
-    ExpectationRow,
+    find_expected_finding,
     find_included_fault,
     get_expectation_or_404,
-    list_expectations,
 )
 from dashboard.problems.queries.open_problems import find_problem
+from dashboard.problems.queries.silenced import list_silences
 
 router = Router(tags=["problems"])
 
@@ -78,7 +79,7 @@ def list_all(request: HttpRequest, query: Query[ExpectationsQuery]) -> dict[str,
         brokers = get_visible_brokers(rights)
     else:
         brokers = {query.broker_id: get_broker_or_404(rights, query.broker_id)}
-    rows = list_expectations(rights, brokers, query.vhost)
+    rows = [row for row in list_silences(rights, brokers, query.vhost) if row.until == Until.WORSE]
     return build_page(request, query, [_serialize(row) for row in rows[query.page_slice]], len(rows))
 
 
@@ -106,7 +107,7 @@ def expect_problem(request: HttpRequest, broker_id: int, key: str, body: NewExpe
         row = acting.mark_as_expected(get_api_actor(request), broker, finding, terms)
     except acting.InvalidExpectationError as error:
         raise ProblemError(422, errors=error.errors) from error
-    return _serialize(ExpectationRow(row, broker, finding, may_undo=True))
+    return _serialize(row)
 
 
 @router.delete(
@@ -123,15 +124,15 @@ def delete_expectation(request: HttpRequest, broker_id: int, expectation_id: int
     return Status(HTTPStatus.NO_CONTENT, None)
 
 
-def _serialize(listed: ExpectationRow) -> ExpectationItem:
-    row = listed.expectation
+def _serialize(row: Silence) -> ExpectationItem:
+    finding = find_expected_finding(row)
     return ExpectationItem(
         id=row.pk,
-        broker_id=row.broker_id,
+        broker_id=row.broker_id or 0,
         kind=row.kind,
         vhost=row.vhost or None,
         name=row.name,
-        code=row.code,
+        code=row.fault,
         title=row.title,
         severity=row.severity,
         level=row.level,
@@ -139,8 +140,8 @@ def _serialize(listed: ExpectationRow) -> ExpectationItem:
         unit=row.unit,
         recurring=row.recurring,
         reason=row.reason,
-        created_by=None if row.origin == Origin.TEAM else row.who,
-        created_at=format_timestamp(row.at_ms),
-        problem_key=listed.problem_key,
-        exceeded=listed.is_exceeded,
+        created_by=None if row.origin == Origin.TEAM else row.created_by,
+        created_at=format_timestamp(row.created_ms),
+        problem_key=finding.get_identity(row.broker_id or 0).key if finding else None,
+        exceeded=finding is not None and row.exceeded_ms is not None,
     )

@@ -1,9 +1,10 @@
 """`/problems`: health checks, alerts, advice and permission findings as one list."""
 
+from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Any
 
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import Http404, HttpRequest, HttpResponse, StreamingHttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
@@ -14,31 +15,47 @@ from brokers.core.severity import Severity
 from brokers.findings.models import Source
 from brokers.problems.problem import Incident, Problem, ProblemStatus
 from brokers.teams.ownership import get_user_team_ids
+from dashboard.accounts.api import streaming
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
+from dashboard.accounts.rights import Rights
 from dashboard.alerts.api.schemas import Acknowledgement, SilenceItem, serialize_silence
 from dashboard.core.api import timestamps
 from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 from dashboard.core.api.timestamps import FORMATS, SentTime
 from dashboard.core.config.base_path import API_ROOT
+from dashboard.core.time_range.period import Period
 from dashboard.problems.actions import problems as acting
 from dashboard.problems.queries.details import build_problem_details
+from dashboard.problems.queries.export import iter_csv_chunks
 from dashboard.problems.queries.filters import Filters, filter_by_owner
 from dashboard.problems.queries.groups import select_operable_problems
-from dashboard.problems.queries.open_problems import find_problem, list_open_problems
-from dashboard.problems.queries.page import filter_problems
+from dashboard.problems.queries.open_problems import (
+    OpenProblems,
+    find_problem,
+    list_open_problems,
+    list_resolved_problems,
+)
 from dashboard.problems.queries.problem_page import build_single_row
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.problems.queries.rows import build_problem_rows
 
 router = Router(tags=["problems"])
 _ONE = "/brokers/{id:broker_id}/problems/{key}"
+_RESOLVED_MS = 30 * clock.DAY_MS
+_CSV = {
+    "responses": {
+        200: build_openapi_media_types({"text/csv": "One row per problem."}),
+        429: build_openapi_error_response(429),
+    }
+}
 _INCIDENT = "/brokers/{id:broker_id}/incidents/{key}"
 
 
-class ProblemsQuery(PageQuery):
+class ProblemFilters(Schema):
     """The filters of the problem list."""
 
     broker_id: BrokerId | None = None
@@ -52,6 +69,12 @@ class ProblemsQuery(PageQuery):
         None, description="`false` lists only what needs action now, and `true` only recommendations. Defaults to both."
     )
     incident: Text = Field("", max_length=1000, description="An incident's key.")
+    from_: str = Field("", alias="from", description=f"Only problems that were open at this time or later. {FORMATS}.")
+    to: str = Field("", description=f"Only problems that began by this time. {FORMATS}.")
+
+
+class ProblemsQuery(PageQuery, ProblemFilters):
+    """The filters and the page of the problem list."""
 
 
 class IncidentItem(Schema):
@@ -87,7 +110,8 @@ class ProblemItem(Schema):
     team_id: int | None
     team: str | None
     runbook: str | None
-    started_at: Moment | None = Field(description="Null for up to two minutes after a health check first fails.")
+    started_at: Moment | None = Field(description="When the first symptom began. Null until the problem is recorded.")
+    symptom_started_at: Moment | None = Field(description="When the symptom that pages show as the title began.")
     started_before: bool = Field(description="The problem began at `started_at` or earlier.")
     resolved_at: Moment | None
     ending: str = Field(description="What ended the problem, such as a deletion. Empty if it is open or has recovered.")
@@ -126,32 +150,51 @@ class ProblemSilence(StrictSchema):
 def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str, Any]:
     """List the problems that you can see, most severe first.
 
-    If you filter for resolved problems, the most recently resolved come first instead.
+    Resolved problems follow, starting with the latest, if you pass a time range or ask for them. Without a range, they
+    are those of the last 30 days.
     """
-    user, now = get_api_rights(request), clock.now_ms()
-    if query.broker_id is not None:
-        get_broker_or_404(user, query.broker_id)
-    problems, filters = (
-        list_open_problems(user, query.broker_id, query.vhost, now),
-        Filters.from_query_params(dict(query)),
-    )
-    listed = filter_by_owner(
-        filter_problems(user, problems, query.vhost, filters), query.owner, get_user_team_ids(user.user_id)
-    )
-    if query.status:
-        listed = [problem for problem in listed if problem.status == query.status]
-    if query.recommendation is not None:
-        listed = [problem for problem in listed if problem.is_recommendation == query.recommendation]
-    if query.incident:
-        listed = [problem for problem in listed if problem.incident and problem.incident.key == query.incident]
-    rows = build_problem_rows(user, problems.facts, [(problem,) for problem in listed[query.page_slice]], now)
+    rights = get_api_rights(request)
+    problems, listed = _select_problems(rights, query)
+    rows = build_problem_rows(rights, problems.facts, [(one,) for one in listed[query.page_slice]], clock.now_ms())
     page = build_page(request, query, [_serialize_problem(row) for row in rows], len(listed))
     return page | {"failed_checks": sorted({name for names in problems.failed_checks.values() for name in names})}
 
 
+@router.get("/problems.csv", operation_id="export_problems", summary="Export problems as CSV", openapi_extra=_CSV)
+def export_problems(request: HttpRequest, query: Query[ProblemFilters]) -> StreamingHttpResponse:
+    """Export every problem that `GET /problems` lists with the same filters."""
+    rights = get_api_rights(request)
+    _, listed = _select_problems(rights, query)
+    return streaming.build_download_response(request, rights, iter_csv_chunks(listed), "text/csv", "problems.csv")
+
+
+def _select_problems(rights: Rights, query: ProblemFilters) -> tuple[OpenProblems, Sequence[Problem]]:
+    now_ms = clock.now_ms()
+    if query.broker_id is not None:
+        get_broker_or_404(rights, query.broker_id)
+    period = Period(
+        timestamps.parse_timestamp_field("from", query.from_), timestamps.parse_timestamp_field("to", query.to)
+    )
+    if period.end_ms is not None and (period.start_ms or 0) > period.end_ms:
+        raise ProblemError(422, errors={"from": "`from` must not be later than `to`."})
+    filters = Filters.from_query_params(dict(query), period if period.is_limited else Period(now_ms - _RESOLVED_MS))
+    problems = list_open_problems(rights, query.broker_id, query.vhost, now_ms)
+    candidates = list(problems.all if query.status or period.is_limited else problems.active)
+    if query.status is ProblemStatus.RESOLVED or period.is_limited:
+        candidates += list_resolved_problems(rights, problems, query.vhost, filters, None)
+    listed = filter_by_owner(filters.filter_problems(candidates), query.owner, get_user_team_ids(rights.user_id))
+    return problems, [
+        problem
+        for problem in listed
+        if query.status in {None, problem.status}
+        and query.recommendation in {None, problem.is_recommendation}
+        and query.incident in {"", problem.incident and problem.incident.key}
+    ]
+
+
 @router.get(_ONE, operation_id="get_problem", response=ProblemWithAdvice, summary="Get a problem")
 def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAdvice:
-    """Return a problem that is open or was resolved in the last 30 days.
+    """Return a problem that is open or resolved.
 
     For a resolved problem, the response describes its last occurrence.
     """
@@ -206,7 +249,7 @@ def silence_problem(
     except SilenceError as error:
         raise ProblemError(422, errors=error.problems) from error
     response.headers["Location"] = f"{API_ROOT}/alerts/silences/{silence.pk}"
-    return Status(HTTPStatus.CREATED, serialize_silence(silence, {problem.broker.name: broker_id}))
+    return Status(HTTPStatus.CREATED, serialize_silence(silence))
 
 
 @router.post(
@@ -288,8 +331,9 @@ def _serialize_problem(row: ProblemRow) -> ProblemItem:
         team_id=team.pk if team else None,
         team=team.name if team else None,
         runbook=row.runbook or None,
-        started_at=format_timestamp(row.since_ms),
-        started_before=row.since_before,
+        started_at=format_timestamp(row.started_ms),
+        symptom_started_at=format_timestamp(row.since_ms),
+        started_before=row.started_before,
         resolved_at=format_timestamp(row.ended_ms),
         ending=row.ending,
         acknowledged_at=format_timestamp(acknowledgment.at_ms) if acknowledgment else None,

@@ -37,7 +37,7 @@ class SystemProblemItem(Schema):
     """A fault of Warren itself."""
 
     id: int
-    kind: str = Field(description="task, stall, channel, backup, disk or token.")
+    kind: str = Field(description="task, stall, channel, backup, disk, silence or token.")
     name: str
     severity: Severity
     status: ProblemStatus

@@ -84,7 +84,7 @@ class ProblemDetails:
 
 def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> ProblemDetails:
     """Return a problem's details. The caller must check that the user can see the problem."""
-    problem, start_ms = row.problem, row.since_ms or now_ms
+    problem, start_ms = row.problem, row.started_ms or now_ms
     target = TimelineTarget(problem.broker.pk, problem.fault.vhost, problem.fault.kind, problem.fault.name)
     if queue := problem.source_queue or find_source_queue(problem, None):
         target = TimelineTarget(problem.broker.pk, problem.fault.vhost, "queue", queue)
@@ -101,7 +101,7 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
     advised = next(explaining, problem) if problem.fault.code == BACKLOG else problem
     return ProblemDetails(
         chart=build_problem_chart(problem, own_alerts, window, changes, now_ms) if has_chart else None,
-        before=None if row.since_before else _rank_changes(list_related_changes(rights, problem, start_ms)),
+        before=None if row.started_before else _rank_changes(list_related_changes(rights, problem, start_ms)),
         since=tuple(event for event in changes if event.at_ms > start_ms)[:_MOST_SINCE],
         notifications=describe_notifications(rights, row.problems, [alert.pk for alert in alerts], now_ms),
         advice="" if row.ended_ms else get_advice(advised),
@@ -134,12 +134,7 @@ def _load_alerts(rights: Rights, row: ProblemRow) -> list[Alert]:
     fault = problem.fault
     if not fault.vhost and not rights.can_see_whole_broker(fault.broker_id):
         return []
-    during = alerts.filter(
-        broker_id=fault.broker_id,
-        object=fault.name or problem.broker.name,
-        fired_ms__range=(row.since_ms or 0, row.ended_ms or 0),
-    )
-    return [alert for alert in during if get_problem_identity_for_alert(alert) == fault]
+    return list(alerts.filter(occurrence=problem.stored.id)) if problem.stored else []
 
 
 def _summarize_alert_rules(rights: Rights, alerts: Sequence[Alert]) -> tuple[AlertRuleSummary, ...]:

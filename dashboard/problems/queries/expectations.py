@@ -1,19 +1,18 @@
 """Lists the expectations and work patterns that a user may see."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
-from django.db.models import Count, QuerySet
+from django.db.models import QuerySet
 from django.http import Http404
 
 from brokers.core.severity import Severity
 from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.levels import WAITING, format_level
-from brokers.findings.expected.matching import Origin, describe_author, find_redundant_questions
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.levels import WAITING
+from brokers.findings.expected.matching import find_redundant_questions
+from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.faults import FINDING_PREFIX
 from brokers.findings.finding import Finding
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
@@ -24,45 +23,12 @@ from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.rights import Rights, Role
+from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.problems.queries.filters import group_similar_problems
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.teams.queries.directory import VisibleTeams
 
-_LISTED = frozenset({Origin.USER, Origin.TEAM})
 _ABOUT_PACE = frozenset({Code.NO_CONSUMER, Code.STALLED, Code.FALLING_BEHIND, Code.STUCK_CONSUMER})
-
-
-@dataclass(frozen=True, slots=True)
-class ExpectationRow:
-    expectation: Expectation
-    broker: Broker
-    # None while the fault is absent.
-    finding: Finding | None
-    may_undo: bool
-
-    @property
-    def author(self) -> str:
-        return describe_author(self.expectation)
-
-    @property
-    def is_exceeded(self) -> bool:
-        return self.finding is not None and self.expectation.exceeded_ms is not None
-
-    @property
-    def problem_key(self) -> str | None:
-        return self.finding.get_identity(self.broker.pk).key if self.finding else None
-
-    @property
-    def terms(self) -> str:
-        row = self.expectation
-        period = "This time only"
-        if row.recurring:
-            period = "Unused queue" if row.code == Code.NO_CONSUMER and row.origin == Origin.USER else "Every time"
-        if row.awaits_level:
-            return period
-        if row.up_to is None:
-            return f"{period}, at any level"
-        return f"{period}, up to {format_level(row.up_to, row.unit)}"
 
 
 def has_work_pattern(finding: Finding) -> bool:
@@ -70,49 +36,30 @@ def has_work_pattern(finding: Finding) -> bool:
     return finding.kind == "queue" and finding.code in _ABOUT_PACE
 
 
-def is_for_operators(row: Expectation) -> bool:
-    return row.code.startswith(FINDING_PREFIX)
+def is_for_operators(row: Silence) -> bool:
+    return row.fault.startswith(FINDING_PREFIX)
 
 
-def _can_see(rights: Rights, row: Expectation) -> bool:
-    return rights.has_role(Role.OPERATOR if is_for_operators(row) else Role.VIEWER, row.broker_id, row.vhost or None)
-
-
-def _is_in_scope(rights: Rights, row: Expectation, vhost: str) -> bool:
-    return (not vhost or row.vhost in {"", vhost}) and _can_see(rights, row)
-
-
-def get_expectation_or_404(rights: Rights, broker_id: int, expectation_id: int) -> Expectation:
-    row = Expectation.objects.filter(broker_id=broker_id, pk=expectation_id).exclude(origin=Origin.REJECTED).first()
-    if row is None or not _can_see(rights, row):
+def get_expectation_or_404(rights: Rights, broker_id: int, expectation_id: int) -> Silence:
+    row = Silence.expectations.filter(broker_id=broker_id, pk=expectation_id).exclude(origin=Origin.REJECTED).first()
+    if row is None or not can_view_silence(rights, row):
         raise Http404("This silence has ended, or you don't have access to it.")
     return row
 
 
-def select_unused_mark(broker_id: int, vhost: str, name: str) -> QuerySet[Expectation]:
-    own = Expectation.objects.filter(broker_id=broker_id, kind="queue", vhost=vhost, name=name)
-    return own.filter(code=Code.NO_CONSUMER, origin=Origin.USER, recurring=True)
+def select_unused_mark(broker_id: int, vhost: str, name: str) -> QuerySet[Silence]:
+    own = Silence.expectations.filter(broker_id=broker_id, kind="queue", vhost=vhost, name=name)
+    return own.filter(fault=Code.NO_CONSUMER, origin=Origin.USER, recurring=True)
 
 
-def list_expectations(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> list[ExpectationRow]:
-    """Return the exceeded expectations, and then the others, newest first."""
-    found = []
-    for broker in brokers.values():
-        findings = {finding.target: finding for finding in get_current_findings(broker.pk).findings}
-        for target, row in load_expectations(broker.pk).rows.items():
-            if row.origin in _LISTED and _is_in_scope(rights, row, vhost):
-                may_undo = row.origin != Origin.TEAM and rights.has_role(Role.OPERATOR, broker.pk, row.vhost or None)
-                found.append(ExpectationRow(row, broker, findings.get(target), may_undo))
-    return sorted(found, key=lambda one: (not one.is_exceeded, -one.expectation.at_ms, one.expectation.pk))
-
-
-def _select_work_patterns(brokers: Mapping[int, Broker], vhost: str) -> QuerySet[QueueProfile]:
-    profiles = QueueProfile.objects.filter(broker_id__in=brokers).exclude(work_pattern="")
-    return profiles.filter(vhost=vhost) if vhost else profiles
+def find_expected_finding(row: Silence) -> Finding | None:
+    """Return None while the fault is absent."""
+    return get_current_findings(row.broker_id or 0).reported_by_target.get(row.target)
 
 
 def list_work_patterns(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> list[QueueProfile]:
-    profiles = _select_work_patterns(brokers, vhost).order_by("broker_id", "vhost", "name")
+    profiles = QueueProfile.objects.filter(broker_id__in=brokers, **{"vhost": vhost} if vhost else {})
+    profiles = profiles.exclude(work_pattern="").order_by("broker_id", "vhost", "name")
     return [profile for profile in profiles if rights.can_see_vhost(profile.broker_id, profile.vhost)]
 
 
@@ -129,18 +76,6 @@ def list_team_patterns(
         if any(fnmatchcase(broker.name, pattern.broker or "*") for broker in brokers.values())
         and (not vhost or fnmatchcase(vhost, pattern.vhost or "*"))
     ]
-
-
-def count_entries(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> int:
-    """Count the expectations and work patterns, without loading them."""
-    marks = Expectation.objects.filter(broker_id__in=brokers, origin__in=_LISTED)
-    groups = marks.values_list("broker_id", "vhost", "code").annotate(count=Count("pk"))
-    total = len(list_team_patterns(rights, brokers, vhost))
-    for broker_id, own_vhost, code, count in groups:
-        if _is_in_scope(rights, Expectation(broker_id=broker_id, vhost=own_vhost, code=code), vhost):
-            total += count
-    profiles = _select_work_patterns(brokers, vhost).values_list("broker_id", "vhost")
-    return total + sum(rights.can_see_vhost(*place) for place in profiles)
 
 
 def find_problem_to_expect(problems: Sequence[Problem]) -> Problem | None:

@@ -67,7 +67,7 @@ class FailureReader:
         new = rows.filter(group__in=new_ids)
         found = list(new.filter(recent))
         if includes_known:
-            known = rows.filter(recent, group__silenced=False).exclude(group__in=new_ids)
+            known = rows.filter(recent, group__silence=None).exclude(group__in=new_ids)
             found += [one for one in known[:_MAX_KNOWN_GROUPS] if self._belongs_to(one, first.source_queue)]
         found += new.exclude(recent)
         return tuple(self._build_failure(one, may_peek=may_peek) for one in found)

@@ -1,20 +1,25 @@
 """Filters the problem list and groups an incident, or similar problems, into one row."""
 
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
+from django.db.models import QuerySet
+
 from brokers.core.severity import Severity
-from brokers.findings.models import Source
+from brokers.findings.models import Occurrence, Source
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import sort_symptoms
 from dashboard.core.cells import hash_static_content
+from dashboard.core.time_range.period import Period
 
 MY_TEAMS, NO_OWNER = "mine", "none"
 # Up to this many similar problems get their own rows.
 LISTED_SINGLY = 5
 _LONGEST = 255
+_TEXT_FILTERS = ("owner", "severity", "source", "status", "rule", "group", "q")
+ALL_TIME = Period()
 # Pages call all of these "Silenced". The API tells them apart.
 SILENCED_STATUSES = frozenset({ProblemStatus.SILENCED, ProblemStatus.EXPECTED, ProblemStatus.SUPPRESSED})
 
@@ -33,24 +38,36 @@ class Filters:
     rule: str = ""
     group: str = ""
     q: str = ""
+    # Only problems that were open at some time in it match.
+    period: Period = ALL_TIME
 
     @classmethod
-    def from_query_params(cls, params: Mapping[str, Any]) -> Filters:
+    def from_query_params(cls, params: Mapping[str, Any], period: Period = ALL_TIME) -> Filters:
         """Read the filters from a query string, ignoring an invalid severity, source or status."""
         choices = {"severity": [*Severity], "source": Source.values, "status": ProblemStatus.values}
-        values = {field.name: str(params.get(field.name) or "").strip()[:_LONGEST] for field in fields(cls)}
-        return cls(**{name: value for name, value in values.items() if value in choices.get(name, [value])})
+        values = {name: str(params.get(name) or "").strip()[:_LONGEST] for name in _TEXT_FILTERS}
+        valid = {name: value for name, value in values.items() if value in choices.get(name, [value])}
+        return cls(**valid, period=period)
 
     @property
     def params(self) -> dict[str, str]:
         """The filters that are set."""
-        return {field.name: value for field in fields(self) if (value := getattr(self, field.name))}
+        return {name: value for name in _TEXT_FILTERS if (value := getattr(self, name))}
+
+    def select_ended(self, records: QuerySet[Occurrence]) -> QuerySet[Occurrence]:
+        """Return the ended records within the period, starting with the latest."""
+        records = records.filter(ended_ms__gte=self.period.start_ms or 0)
+        if self.period.end_ms is not None:
+            records = records.filter(started_ms__lte=self.period.end_ms)
+        return records.order_by("-ended_ms", "-pk")
 
     def filter_problems(self, problems: Sequence[Problem]) -> Sequence[Problem]:
         """Return the problems that match every filter except the owner filter."""
         if self.status:
             statuses = SILENCED_STATUSES if self.status == ProblemStatus.SILENCED else {ProblemStatus(self.status)}
             problems = [problem for problem in problems if problem.status in statuses]
+        if (end_ms := self.period.end_ms) is not None:
+            problems = [problem for problem in problems if (problem.since_ms or end_ms) <= end_ms]
         if self.severity:
             problems = [problem for problem in problems if problem.severity == self.severity]
         if self.source:

@@ -56,7 +56,7 @@ def build_peek_offer(rights: Rights, row: ProblemRow, now_ms: int) -> PeekOffer 
         queue=name,
         place=urlencode(build_place_query(vhost, name, is_archive=False)),
         status=status,
-        has_peeked=status.scan is not None and (status.scan.scanned_ms or 0) >= (row.since_ms or 0),
+        has_peeked=status.scan is not None and (status.scan.scanned_ms or 0) >= (row.started_ms or 0),
         may_need_policy=queue.detail.type == "quorum",
     )
 

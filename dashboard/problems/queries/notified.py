@@ -1,19 +1,19 @@
 """Reports who was notified about a problem, or why nobody was."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from django.db.models import Q
+from django.db.models import F, OuterRef, Q, Subquery
 
 from brokers.alerts.causes import ALARM
-from brokers.alerts.models import Channel, Hold, Notification, Recipient
+from brokers.alerts.models import Attempt, Channel, Hold, Notification, Recipient
 from brokers.core.large_tables import Unindexed, match_unindexed
 from brokers.core.text import formats
 from brokers.core.text.wording import join_as_english_list
 from brokers.findings.codes import Code
 from brokers.findings.faults import STOPPED_SUFFIX
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
-from brokers.notifications.routing.audience import Audience
+from brokers.notifications.routing.audience import AUTOMATED_CHANNELS, Audience
 from brokers.notifications.routing.evidence import iter_evidence
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.teams.ownership import load_owners
@@ -36,6 +36,7 @@ def describe_notifications(
     """Return sentences about the notifications of a problem or an incident. A recommendation has none."""
     problem = problems[0]
     rows = _load_recipients(problems, alert_ids)
+    separate = _find_repeated_channels(rows)
     if problems[1:]:
         rows = _select_one_per_channel(rows)
     if not rows:
@@ -49,9 +50,17 @@ def describe_notifications(
         is_canceled = row.escalation and (row.hold or problem.status is not ProblemStatus.OPEN)
         if row.sent_ms is not None or not (is_canceled or (row.hold and row.channel_id in notified)):
             channels[_describe_recipient(row, now_ms)].append(f"“{row.channel.name}”")
+    if names := [f"“{row.channel.name}”" for row in rows if row.channel_id in separate]:
+        channels["Each alert and symptom goes to", " separately, so that a program can act on it"] = names
     return tuple(
         f"{start} {join_as_english_list(sorted(set(names)))}{end}." for (start, end), names in channels.items()
     )
+
+
+def _find_repeated_channels(rows: Sequence[Recipient]) -> set[int]:
+    """Return the IDs of the webhooks and Alertmanagers that get several notifications about this one problem."""
+    counts = Counter(row.channel_id for row in rows if row.channel.kind in AUTOMATED_CHANNELS and not row.escalation)
+    return {channel_id for channel_id, count in counts.items() if count > 1}
 
 
 def _select_one_per_channel(rows: Sequence[Recipient]) -> list[Recipient]:
@@ -72,6 +81,8 @@ def _load_recipients(problems: Sequence[Problem], alert_ids: Sequence[int]) -> l
     if stored and stored.ended_ms:
         period = (period | Q(ended_ms__gte=stored.started_ms)) & Q(began_ms__lte=stored.ended_ms)
     rows = Recipient.objects.filter(Q(alert__in=alert_ids) | (own & period), match_unindexed("broker", fault.broker_id))
+    deliveries = Attempt.objects.filter(notification=OuterRef("notification"), error="").order_by("pk")
+    rows = rows.annotate(delivered_ms=Subquery(deliveries.values(end_ms=F("at_ms") + F("took_ms"))[:1]))
     return list(rows.select_related("channel", "notification").defer("notification__message").order_by(Unindexed("pk")))
 
 
@@ -83,6 +94,7 @@ def _describe_recipient(row: Recipient, now_ms: int) -> tuple[str, str]:
             return "Still trying to notify", f" since {at}"
         if outcome == Notification.Outcome.GIVEN_UP:
             return "Could not notify", f" at {at}"
+        at = formats.format_time_of_day(getattr(row, "delivered_ms", None) or row.sent_ms)
         return "Escalated to" if row.escalation else "Notified", f" at {at}"
     if row.cause:
         return "Not sent to", f", which already got “{row.cause}”"

@@ -4,8 +4,9 @@ Every page that shows a number of problems gets it from this module.
 """
 
 import heapq
+import math
 import time
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
@@ -24,7 +25,7 @@ from brokers.findings.faults import KEY_LENGTH, ProblemIdentity
 from brokers.findings.models import Occurrence
 from brokers.polling.state import Condition
 from brokers.problems.broker_problems import (
-    ESSENTIAL_PARTS,
+    BrokerProblems,
     ProblemLoader,
     assign_owners,
     get_problem_sort_key,
@@ -40,11 +41,10 @@ from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, get_brokers, list_broker_states
 from dashboard.core.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.problems.queries.failed_checks import find_failed_checks
-from dashboard.problems.queries.filters import collapse_incidents
+from dashboard.problems.queries.filters import Filters, collapse_incidents
 from dashboard.problems.queries.grants import get_visibility
 from dashboard.problems.queries.system_problems import SystemProblemRow, list_open_system_problems
 
-MOST_RESOLVED = 1_000
 # The sidebar is on every page, so its counts may be this old. Overview and Problems refresh them.
 _COUNT_MS = 10_000
 # Lists longer than _LONG_LIST are cached, so that rebuilding them takes at most _TIME_SHARE of the time.
@@ -77,6 +77,8 @@ class OpenProblems:
     duplicates: frozenset[int]
     active: tuple[Problem, ...]
     inactive: tuple[Problem, ...]
+    # They are over, but the tracker has yet to record that. History lists them.
+    ending: tuple[Problem, ...] = ()
     # Warren's own problems, which are listed whichever broker is selected.
     system: tuple[SystemProblemRow, ...] = ()
 
@@ -210,34 +212,43 @@ def find_problem(rights: Rights, broker_id: int, key: str, now_ms: int) -> Probl
         problems = _load_open_problems(rights, broker_id, ProblemSelection(), now_ms, among_all=True)
     if problem := next((problem for problem in problems.all if problem.fault.key == key), None):
         return problem
-    for facts in problems.facts:
-        for fault, stored in iter_stored_problems(
-            get_visibility(rights, broker_id), broker_id, ProblemSelection(), latest
-        ):
-            problem = _build_resolved_problem(problems.brokers[facts.id], fault, stored)
-            if stored.ended_ms is None and not facts.has_fresh_data:
-                problem.status = ProblemStatus.SUPPRESSED
-            elif stored.ended_ms is None and facts.failed_parts & ESSENTIAL_PARTS:
-                problem.status = ProblemStatus.OPEN
-                problem.is_unchecked = True
-            return assign_owners([problem])[0]
+    visibility = get_visibility(rights, broker_id)
+    for broker in problems.brokers.values():
+        for fault, stored in iter_stored_problems(visibility, broker_id, ProblemSelection(), latest):
+            return assign_owners([_build_resolved_problem(broker, fault, stored)])[0]
     return None
 
 
-def list_resolved_problems(rights: Rights, brokers: Iterable[Broker], vhost: str) -> list[Problem]:
-    """Return the most recently resolved problems."""
+def list_resolved_problems(
+    rights: Rights, listed: OpenProblems, vhost: str, filters: Filters, limit: int | None
+) -> list[Problem]:
+    """Return the problems of the filters' period that are over, starting with the latest."""
     # The alarm that blocked the publishers has its own occurrence.
-    ended = Occurrence.objects.exclude(ended_ms=None).exclude(code=Code.PUBLISHERS_BLOCKED).order_by("-ended_ms", "-pk")
-    problems = [
-        _build_resolved_problem(broker, fault, stored)
-        for broker in brokers
-        for fault, stored in islice(
-            iter_stored_problems(get_visibility(rights, broker.pk), broker.pk, ProblemSelection(vhost), ended),
-            MOST_RESOLVED,
-        )
-    ]
-    problems.sort(key=lambda problem: -((problem.stored and problem.stored.ended_ms) or 0))
-    return assign_owners(problems[:MOST_RESOLVED])
+    ended = filters.select_ended(Occurrence.objects.exclude(code=Code.PUBLISHERS_BLOCKED))
+    start_ms = filters.period.start_ms or 0
+    problems = [problem for problem in listed.ending if _get_end_ms(problem) >= start_ms]
+    known = {problem.stored.id for problem in problems if problem.stored}
+    for broker in listed.brokers.values():
+        rows = iter_stored_problems(get_visibility(rights, broker.pk), broker.pk, ProblemSelection(vhost), ended)
+        problems += (_build_resolved_problem(broker, *row) for row in islice(rows, limit) if row[1].id not in known)
+    return assign_owners(sorted(problems, key=_get_end_ms, reverse=True)[:limit])
+
+
+def _get_end_ms(problem: Problem) -> float:
+    return (problem.stored and (problem.stored.ended_ms or problem.stored.missing_ms)) or math.inf
+
+
+def _iter_unreported_problems(listed: BrokerProblems, broker: Broker) -> Iterator[Problem]:
+    """A recorded problem without a finding or an alert is over, unless Warren can't check it now."""
+    for fault, stored in listed.unreported.items():
+        problem = _build_resolved_problem(broker, fault, stored)
+        if stored.missing_ms is None and not listed.has_checked(stored):
+            problem.is_unchecked = listed.facts.has_fresh_data
+            problem.status = ProblemStatus.OPEN if problem.is_unchecked else ProblemStatus.SUPPRESSED
+            if problem.is_unchecked and problem.is_acknowledged(problem.severity):
+                problem.status = ProblemStatus.ACKNOWLEDGED
+        if fault.code != Code.PUBLISHERS_BLOCKED:
+            yield problem
 
 
 def _get_last_audit_entry_id() -> int | None:
@@ -290,12 +301,15 @@ def _load_problems_of_brokers(
     problems = list(heapq.merge(*(one.problems for one in loaded), key=get_problem_sort_key))
     for one in loaded:
         _suppress_redundant_questions(one.problems)
+    unreported = [problem for one in loaded for problem in _iter_unreported_problems(one, found[one.facts.id])]
+    problems += assign_owners([one for one in unreported if one.status is not ProblemStatus.RESOLVED])
     return OpenProblems(
         facts=tuple(replace(facts, failed_parts=one.failed) for facts, one in zip(in_scope, loaded, strict=True)),
         brokers={facts.id: found[facts.id] for facts in in_scope},
         duplicates=frozenset(loader.duplicates),
         active=tuple(problem for problem in problems if problem.active),
         inactive=tuple(problem for problem in problems if not problem.active),
+        ending=tuple(one for one in unreported if one.status is ProblemStatus.RESOLVED),
     )
 
 

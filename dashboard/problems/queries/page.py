@@ -36,6 +36,7 @@ from dashboard.problems.queries.summary import (
 from dashboard.problems.queries.system_problems import SystemProblemRow, filter_system_problems
 
 PER_PAGE = 25
+MOST_RESOLVED = 1_000
 # An expanded group shows this many problems, and links to the rest.
 EXPANDED_MEMBERS = 10
 
@@ -59,6 +60,8 @@ class ProblemsPage:
     members: tuple[ProblemRow, ...]
     # The number of problems on the other tab that match the filters.
     on_other_tab: int
+    # The period has more resolved problems than the list searches.
+    is_truncated: bool
     # Only on the first page.
     system: tuple[SystemProblemRow, ...]
 
@@ -88,13 +91,6 @@ class ProblemsPage:
         )
 
 
-def filter_problems(rights: Rights, problems: OpenProblems, vhost: str, filters: Filters) -> Sequence[Problem]:
-    """Return the problems that match all filters except `owner`."""
-    if filters.status == ProblemStatus.RESOLVED:
-        return filters.filter_problems(list_resolved_problems(rights, problems.brokers.values(), vhost))
-    return filters.filter_problems(problems.all if filters.status else problems.active)
-
-
 def build_problem_list_page(
     rights: Rights,
     broker_id: int | None,
@@ -113,11 +109,14 @@ def build_problem_list_page(
     problems = list_open_problems(rights, broker_id, vhost, now_ms, live=True)
     if broker_id is not None and not problems.facts:
         return None
-    my_teams, on_both_tabs = get_user_team_ids(rights.user_id), filter_problems(rights, problems, vhost, filters)
+    candidates: Sequence[Problem] = problems.all if filters.status else problems.active
+    if is_history := filters.status == ProblemStatus.RESOLVED:
+        candidates = list_resolved_problems(rights, problems, vhost, filters, MOST_RESOLVED)
+    my_teams, on_both_tabs = get_user_team_ids(rights.user_id), filters.filter_problems(candidates)
     matching = [problem for problem in on_both_tabs if recommendations in {None, problem.is_recommendation}]
     tab = problems if recommendations is None else problems.select(recommendations=recommendations)
     listed = filter_by_owner(matching, filters.owner, my_teams)
-    is_unfolded = filters.group or filters.rule or filters.status == ProblemStatus.RESOLVED
+    is_unfolded = filters.group or filters.rule or is_history
     page = Paginator(
         split_by_queue_incident(listed) if is_unfolded else group_similar_problems(listed), PER_PAGE
     ).get_page(number)
@@ -156,6 +155,7 @@ def build_problem_list_page(
         by_team=Counter(problem.team.id if problem.team else None for problem in matching),
         members=members,
         on_other_tab=len(filter_by_owner(on_both_tabs, filters.owner, my_teams)) - len(listed),
+        is_truncated=is_history and len(candidates) == MOST_RESOLVED,
         system=system_by_owner.get(filters.owner, ()) if page.number == 1 else (),
     )
 

@@ -8,7 +8,6 @@ from functools import cache, partial
 from django.urls import reverse
 
 from brokers.alerts.models import Recipient
-from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.core.text.wording import format_quantity
 from brokers.notifications.routing.evidence import Evidence, iter_evidence
 from brokers.problems.problem import Problem, ProblemStatus
@@ -54,7 +53,6 @@ class _ProblemRecipients(RecipientReader):
     def __init__(self, rights: Rights, now_ms: int) -> None:
         super().__init__(rights)
         self._now_ms = now_ms
-        self._get_silences = cache(partial(BrokerSilences, get_active_silences(now_ms)))
         self._get_notified_teams = cache(_load_notified_teams)
         self._get_rule_access = cache(partial(RuleAccess.from_rights, rights))
 
@@ -77,14 +75,14 @@ class _ProblemRecipients(RecipientReader):
         recipients = self.describe_routes(routes, format_quantity(count, "problem") if count else "")
         if missed and (rule := missed[0].rule) and self._get_rule_access().may_edit(rule):
             recipients = replace(recipients, fix_url=reverse("pages:alert_rule", args=[rule.pk]))
-        escalates = condition in {"", _AFTER_CAUSE} and not all(map(_is_acknowledged, found))
+        escalates = condition in {"", _AFTER_CAUSE} and not all(one.is_acknowledged for one in found)
         return replace(recipients, condition=condition, escalation=recipients.escalation if escalates else ())
 
     def _select_evidence(self, problems: Sequence[Problem]) -> tuple[list[Evidence], str]:
         """Return the evidence that notifies now, or else the evidence that will, and when."""
         found = (one for problem in problems for one in iter_evidence(problem, self._now_ms))
         firing = [one for one in found if not (one.alert and one.alert.is_pending)]
-        if audible := [one for one in firing if not one.is_silenced_by(self._get_silences(one.problem.broker.name))]:
+        if audible := [one for one in firing if not one.is_silenced]:
             if audible[0].problem.broker.paused:
                 return audible, "after polling resumes"
             return audible, _AFTER_CAUSE if all(one.alert and one.alert.cause for one in audible) else ""
@@ -97,12 +95,6 @@ class _ProblemRecipients(RecipientReader):
         """This is lazy, because only a problem without an owner needs the query."""
         if self.owners.teams:
             yield from self._get_notified_teams(evidence.problem.fault.broker_id).get(evidence.id, ())
-
-
-def _is_acknowledged(evidence: Evidence) -> bool:
-    if evidence.alert:
-        return evidence.alert.acknowledged_ms is not None
-    return evidence.problem.status is ProblemStatus.ACKNOWLEDGED
 
 
 def _load_notified_teams(broker_id: int) -> dict[int | str, list[int]]:

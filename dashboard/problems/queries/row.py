@@ -1,14 +1,17 @@
 """A row of the problem list. `rows.py` builds it."""
 
+import math
 from dataclasses import dataclass
 from typing import Any
 
 from django.urls import reverse
 
-from brokers.alerts.models import AlertPhase, Silence
+from brokers.alerts.models import AlertPhase
+from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.findings.events import ACKNOWLEDGED_BY
+from brokers.findings.expected.models import Silence
 from brokers.problems.acknowledgments import Acknowledgment
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.teams.models import Team
@@ -37,8 +40,10 @@ class ProblemRow:
     runbook: str = ""
     note: str = ""
     links: tuple[tuple[str, str], ...] = ()
+    # When the problem or incident began, and when the symptom in `title` did.
+    started_ms: int | None = None
+    started_before: bool = False
     since_ms: int | None = None
-    since_before: bool = False
     ended_ms: int | None = None
     acknowledgment: Acknowledgment | None = None
     silence: Silence | None = None
@@ -112,7 +117,7 @@ class ProblemRow:
         """The URL that ends the row's own silence, or answers its question with no. Empty if there is none."""
         verdict = self.problem.finding and self.problem.finding.verdict
         if verdict and self.has_verdict and self.may_operate and not self.group:
-            return reverse("pages:expectation_undo", args=[self.problem.broker.pk, verdict.expectation_id])
+            return reverse("pages:alert_silence_end", args=[verdict.expectation_id])
         if self.may_end_silence and self.problem.silence:
             return reverse("pages:alert_silence_end", args=[self.problem.silence.pk])
         return ""
@@ -178,6 +183,15 @@ class ProblemRow:
         return self.severity.value if self.problem.active else "idle"
 
     @property
+    def since_before(self) -> bool:
+        """Whether the symptom began at `since_ms` or earlier."""
+        return self.started_before and self.since_ms == self.started_ms
+
+    @property
+    def has_earlier_start(self) -> bool:
+        return (self.since_ms or 0) - (self.started_ms or math.inf) >= MINUTE_MS
+
+    @property
     def start_time_text(self) -> str:
         """The start time as text, such as `since 08:27`. Empty if the start is unknown."""
         before = "before " if self.since_before else ""
@@ -215,7 +229,7 @@ class ProblemRow:
         problem = self.problem
         state = self.severity, self.status, problem.sources, self.acknowledgment, problem.silence, self.muted
         place = self.object, problem.broker.name, problem.broker.production, [team.name for team in self.teams]
-        start = self.since_ms, self.since_before
+        start = self.since_ms, self.started_ms, self.started_before
         text = self.title, self.command, self.runbook, self.exception, self.ending
         members = tuple((member.key, member.title) for member in self.members)
         return self.key, text, state, place, start, self.is_recovering, self.is_broker_down, members, self.recipients

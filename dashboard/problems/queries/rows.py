@@ -6,15 +6,15 @@ Formatting is slow because it reads metrics and their history, so pass only the 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from brokers.alerts.models import Alert, Silence
+from brokers.alerts.models import Alert
 from brokers.alerts.rules.built_in import GENERIC_NOTES
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_url
 from brokers.core.text.wording import format_quantity
 from brokers.detection.detector import Schedule
-from brokers.detection.detectors.consumers import CONSUMER_STATES
 from brokers.detection.registry import get_detectors
+from brokers.findings.expected.models import Silence
 from brokers.findings.models import Occurrence, Source
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.routing.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
@@ -27,7 +27,7 @@ from brokers.problems.wording import describe_problem, get_problem_object_name, 
 from brokers.registry.unreachable_address import get_unreachable_status
 from brokers.teams.ownership import Owners, load_owners
 from dashboard.accounts.rights import Permission, Rights, Role
-from dashboard.alerts.queries.silence_list import can_view_silence
+from dashboard.alerts.queries.silence_list import can_end_silence, can_view_silence
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.batch import run_query_once_per_batch
 from dashboard.core.cells import Cell, Cells
@@ -37,7 +37,6 @@ from dashboard.problems.queries.grants import can_acknowledge_and_silence
 from dashboard.problems.queries.groups import describe_incident, select_operable_problems, summarize_group
 from dashboard.problems.queries.risk_actions import apply_risk_actions
 from dashboard.problems.queries.row import ProblemRow
-from dashboard.problems.queries.state_start import find_when_queues_entered_states
 
 
 def build_problem_rows(
@@ -61,7 +60,7 @@ def build_problem_rows(
             row = _build_queue_incident_row(members, filters or {})
         elif len(group) > 1:
             row = _build_group_row(rights, row, group, filters or {})
-        if not row.is_list and (failures := reader.list_failures(group, row.since_ms or now_ms)):
+        if not row.is_list and (failures := reader.list_failures(group, row.started_ms or now_ms)):
             row = replace(row, failures=failures)
         rows.append(row)
     return tuple(rows)
@@ -73,7 +72,6 @@ def _build_single_rows(
     by_id = {facts.id: facts for facts in all_facts}
     owners = run_query_once_per_batch("owners", load_owners)
     occurrences = Occurrence.objects.in_bulk([problem.stored.id for problem in problems if problem.stored])
-    starts = _find_backlog_start_times(problems, now_ms)
     mutes = _describe_muted_alerts(problems, now_ms)
     rows = []
     for problem in problems:
@@ -81,8 +79,6 @@ def _build_single_rows(
         row = _build_row(rights, by_id[problem.broker.pk], problem, occurrence, owners, now_ms)
         if problem.source == Source.PERMISSIONS:
             row = apply_risk_actions(rights, row)
-        if start := starts.get(id(problem)):
-            row = replace(row, since_ms=start[0], since_before=start[1])
         if muted := next((mutes[alert.id] for alert in problem.notifying if alert.id in mutes), ""):
             row = replace(row, muted=muted)
         rows.append(row)
@@ -110,6 +106,7 @@ def _build_row(
     fault = problem.fault
     finding = problem.finding
     title, detail = describe_problem(facts, problem, occurrence)
+    since_ms = problem.alert.began_ms if problem.alert and not problem.is_named_by_finding else problem.symptom_ms
     if _is_outdated(facts, problem):
         detail = f"No current data. At the last check: {detail}" if detail else "No current data."
     elif finding and finding.last_loss_ms and (minutes := (now_ms - finding.last_loss_ms) // MINUTE_MS) > 0:
@@ -124,7 +121,7 @@ def _build_row(
         runbook = owner.runbook
     # Comments on a problem of the whole broker may name other vhosts.
     sees_comments = bool(fault.vhost) or rights.can_see_whole_broker(fault.broker_id)
-    acknowledgment = _find_latest_acknowledgment(problem, occurrence)
+    acknowledgment = _get_acknowledgment(problem, occurrence)
     is_resolved = problem.status is ProblemStatus.RESOLVED
     may_operate = not is_resolved and can_acknowledge_and_silence(rights, problem)
     # Changing permissions requires an administrator.
@@ -149,15 +146,16 @@ def _build_row(
         # A label with an ellipsis is an action on the broker.
         links=tuple((label, url) for label, url in links if not (is_broker_down and label.endswith("…"))),
         is_broker_down=is_broker_down,
-        since_ms=problem.since_ms,
-        since_before=problem.since_before,
+        started_ms=problem.since_ms,
+        started_before=problem.since_before,
+        since_ms=since_ms or problem.since_ms,
         ended_ms=(occurrence.ended_ms or occurrence.missing_ms or now_ms) if occurrence and is_resolved else None,
         acknowledgment=replace(acknowledgment, comment="") if acknowledgment and not sees_comments else acknowledgment,
         silence=problem.silence if problem.silence and can_view_silence(rights, problem.silence) else None,
         may_operate=may_operate,
         ending=occurrence.ending if occurrence and is_resolved else "",
         # A wider silence is ended on the Silenced tab, where its extent is visible.
-        may_end_silence=may_operate and _is_silence_for_single_problem(problem.silence),
+        may_end_silence=may_operate and _can_end_silence_here(rights, problem.silence),
     )
 
 
@@ -176,8 +174,8 @@ def _build_queue_incident_row(members: tuple[ProblemRow, ...], filters: Mapping[
     problems = [member.problem for member in members]
     summary = summarize_group(problems, problems, filters)
     starting = {problem.fault for problem in select_starting_symptoms(problems)}
-    dated = [member for member in members if member.since_ms and member.problem.fault in starting]
-    first = min(dated, key=lambda member: member.since_ms or 0, default=lead)
+    dated = [member for member in members if member.started_ms and member.problem.fault in starting]
+    first = min(dated, key=lambda member: member.started_ms or 0, default=lead)
     groups = sum(problem.fault.is_failure_group for problem in problems)
     is_about_groups = fault.is_failure_group and groups > 1
     return replace(
@@ -193,8 +191,8 @@ def _build_queue_incident_row(members: tuple[ProblemRow, ...], filters: Mapping[
         command=next((member.command for member in members if member.command), ""),
         acknowledgment=None if summary.status is ProblemStatus.OPEN else lead.acknowledgment,
         may_end_silence=False,
-        since_ms=first.since_ms,
-        since_before=first.since_before,
+        started_ms=first.started_ms,
+        started_before=first.started_before,
     )
 
 
@@ -207,9 +205,8 @@ def _build_group_row(
     has_one_cause = problem.incident is not None and not problem.incident.queue
     names_cause = has_one_cause and is_incident_cause(problem) and problem.fault.kind != Kind.BROKER
     example = f"{formats.isolate_bidi_text(row.object)}: {row.detail}" if row.detail else ""
-    members: list[ProblemRow | Problem] = [row, *group[1:]]
-    starts = [(one.since_ms, not one.since_before) for one in members if one.since_ms]
-    since_ms, is_exact = min(starts, default=(None, True))
+    starts = [(one.since_ms, not one.since_before) for one in group if one.since_ms]
+    started_ms, is_exact = min(starts, default=(None, True))
     return replace(
         row,
         key=summary.key,
@@ -225,22 +222,16 @@ def _build_group_row(
         links=(),
         risk_url=None if row.risk_url is None else "",
         may_end_silence=False,
-        since_ms=since_ms,
-        since_before=not is_exact or len(starts) < len(group),
+        since_ms=row.since_ms if is_incident_cause(problem) else started_ms,
+        started_ms=started_ms,
+        started_before=not is_exact or len(starts) < len(group),
     )
 
 
-def _find_latest_acknowledgment(problem: Problem, occurrence: Occurrence | None) -> Acknowledgment | None:
-    if problem.status in {ProblemStatus.OPEN, ProblemStatus.PENDING}:
+def _get_acknowledgment(problem: Problem, occurrence: Occurrence | None) -> Acknowledgment | None:
+    if problem.status is ProblemStatus.OPEN or occurrence is None or occurrence.acknowledged_ms is None:
         return None
-    found = []
-    if occurrence and occurrence.acknowledged_ms:
-        found.append(Acknowledgment(occurrence.acknowledged_ms, occurrence.acknowledged_by, occurrence.comment))
-    newest_ms = found[0].at_ms if found else 0
-    if ids := [alert.id for alert in problem.alerts if (alert.acknowledged_ms or 0) > newest_ms]:
-        rows = Alert.objects.filter(pk__in=ids).values_list("acknowledged_ms", "acknowledged_by", "comment")
-        found += [Acknowledgment(at_ms, by, comment) for at_ms, by, comment in rows if at_ms]
-    return max(found, key=lambda one: one.at_ms, default=None)
+    return Acknowledgment(occurrence.acknowledged_ms, occurrence.acknowledged_by, occurrence.comment)
 
 
 def _describe_muted_alerts(problems: Iterable[Problem], now_ms: int) -> dict[int, str]:
@@ -263,32 +254,9 @@ def _describe_muted_alerts(problems: Iterable[Problem], now_ms: int) -> dict[int
     }
 
 
-def _find_backlog_start_times(problems: Iterable[Problem], now_ms: int) -> dict[int, tuple[int, bool]]:
-    """Find when each queue backlog problem began, by searching the queue's metric history.
-
-    The result maps `id(problem)` to a start time in Unix milliseconds, and a flag that is true if the problem may have
-    begun even earlier.
-    """
-    wanted: dict[int, dict[int, tuple[Problem, float]]] = {}
-    for problem in problems:
-        finding = problem.finding
-        untracked = problem.stored is None or problem.since_before
-        if untracked and finding and finding.slot is not None and finding.code in CONSUMER_STATES:
-            wanted.setdefault(problem.broker.pk, {})[finding.slot] = problem, float(CONSUMER_STATES[finding.code])
-    found = {}
-    for broker_id, by_slot in wanted.items():
-        starts = find_when_queues_entered_states(
-            broker_id, {slot: state for slot, (_, state) in by_slot.items()}, now_ms
-        )
-        for slot, start in starts.items():
-            problem = by_slot[slot][0]
-            if problem.since_ms is None or start.at_ms <= problem.since_ms:
-                found[id(problem)] = start.at_ms, start.before
-    return found
-
-
-def _is_silence_for_single_problem(silence: Silence | None) -> bool:
-    return silence is not None and bool(silence.fault) and len(silence.names or ()) <= 1
+def _can_end_silence_here(rights: Rights, silence: Silence | None) -> bool:
+    is_narrow = silence is not None and bool(silence.fault) and len(silence.exact_names) <= 1
+    return silence is not None and is_narrow and can_end_silence(rights, silence)
 
 
 def _is_url(note: str) -> bool:

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from django.db.models import QuerySet
 
 from brokers.core.severity import Severity
-from brokers.findings.models import SystemProblem
+from brokers.findings.models import Occurrence
+from brokers.findings.system import SystemKind, select_system_problems
 from brokers.problems.problem import ProblemStatus
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.queries.recipients import Recipients
@@ -17,7 +18,7 @@ _MOST_RESOLVED = 25
 
 @dataclass(frozen=True, slots=True)
 class SystemProblemRow:
-    """A `SystemProblem` as one user sees it."""
+    """A system problem as one user sees it."""
 
     id: int
     kind: str
@@ -64,7 +65,7 @@ def filter_system_problems(
     if filters.source or filters.rule or filters.group:
         return ()
     if filters.status == ProblemStatus.RESOLVED:
-        rows = _build_rows(rights, _get_visible(rights).exclude(ended_ms=None).order_by("-ended_ms")[:_MOST_RESOLVED])
+        rows = _build_rows(rights, filters.select_ended(_get_visible(rights))[:_MOST_RESOLVED])
     words = filters.q.casefold().split()
     return tuple(
         row
@@ -75,19 +76,19 @@ def filter_system_problems(
     )
 
 
-def _get_visible(rights: Rights) -> QuerySet[SystemProblem]:
+def _get_visible(rights: Rights) -> QuerySet[Occurrence]:
     if not can_see_system_status(rights):
-        return SystemProblem.objects.none()
-    problems = SystemProblem.objects.filter(pending=False)
-    return problems if rights.is_global_admin else problems.exclude(kind=SystemProblem.Kind.TOKEN)
+        return Occurrence.objects.none()
+    problems = select_system_problems()
+    return problems if rights.is_global_admin else problems.exclude(kind=SystemKind.TOKEN)
 
 
-def _build_rows(rights: Rights, problems: Iterable[SystemProblem]) -> tuple[SystemProblemRow, ...]:
+def _build_rows(rights: Rights, problems: Iterable[Occurrence]) -> tuple[SystemProblemRow, ...]:
     return tuple(
         SystemProblemRow(
             id=problem.pk,
             kind=problem.kind,
-            name=problem.name,
+            name=problem.label,
             severity=Severity(problem.severity),
             title=problem.title,
             detail=f"{problem.detail} {problem.error}".strip() if rights.is_global_admin else problem.detail,

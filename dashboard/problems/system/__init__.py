@@ -1,5 +1,5 @@
 """System problems: Warren's own faults.
 
-They use the same outbox, routing and delivery as brokers' problems, but are tracked separately. They must notify
-without any broker, and also when problem tracking is the task that fails.
+They share the tracker, the outbox and delivery with brokers' problems. Their checks and routing are separate, because
+they must notify without any broker, and also when detection or routing is what fails.
 """

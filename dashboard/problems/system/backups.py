@@ -1,6 +1,5 @@
 """The health of `warren backup` and of the nightly definitions backups."""
 
-import datetime as dt
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -8,6 +7,8 @@ from django.db.models import Max, Sum
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.core.text import formats
+from brokers.findings.finding import Finding
+from brokers.findings.system import SystemKind
 from brokers.jobs.periodic.backup_results import WARREN_DATA
 from brokers.jobs.periodic.models import BackupResult
 from brokers.messages.models import Reason
@@ -15,7 +16,7 @@ from brokers.messages.store.segments import get_segments
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsCopy
 from dashboard.core.config.data_folder import COMMAND
-from dashboard.problems.system.fault import Fault, format_names
+from dashboard.problems.system.fault import build_fault, format_names
 
 # A nightly backup is retried every half hour, so it fails only if a retry fails too.
 _RETRIED_MS = 20 * MINUTE_MS
@@ -65,26 +66,30 @@ def _count_messages_at_risk(result: BackupResult, now_ms: int) -> int:
     return int(get_segments(Reason.ARCHIVED).aggregate(total=Sum("count", default=0))["total"])
 
 
-def iter_backup_faults(now_ms: int) -> Iterator[Fault]:
+def iter_backup_faults(now_ms: int) -> Iterator[Finding]:
     own, *nightly = list_backup_health(now_ms)
     if own.is_failing:
-        last = formats.format_time_of_day(own.succeeded_ms, dt.UTC, now_ms)
-        yield Fault(
-            subject="data",
-            name=own.name,
+        last = formats.format_duration(max(0, (own.result.failing_since_ms or 0) - (own.succeeded_ms or 0)) // 1000)
+        yield build_fault(
+            kind=SystemKind.BACKUP,
+            code="data",
+            label=own.name,
             title="Backup of Warren’s data failed",
-            detail=f"Last successful backup: {last} UTC." if own.succeeded_ms else "No earlier backup is recorded.",
+            detail=f"The last successful one was {last} earlier."
+            if own.succeeded_ms
+            else "No earlier backup is recorded.",
             advice=f"Fix the error, then run “{COMMAND} backup” again.",
             error=own.error,
-            started_ms=own.result.failing_since_ms,
+            since_ms=own.result.failing_since_ms,
         )
     if failing := [backup for backup in nightly if backup.is_failing]:
-        yield Fault(
-            subject="definitions",
-            name="Definitions",
+        yield build_fault(
+            kind=SystemKind.BACKUP,
+            code="definitions",
+            label="Definitions",
             title="Nightly definitions backup failed",
             detail=f"The backup and its retry failed on {format_names([backup.broker for backup in failing])}.",
             advice="Check the broker and its management user. Warren retries every 30 minutes.",
             error=failing[0].error,
-            started_ms=failing[0].result.failing_since_ms,
+            since_ms=failing[0].result.failing_since_ms,
         )

@@ -1,6 +1,5 @@
 """Finds failing notification channels, and the alerts that they haven't delivered."""
 
-import datetime as dt
 from collections.abc import Iterator
 
 from django.db.models import Exists, OuterRef, Q, QuerySet
@@ -8,9 +7,9 @@ from django.db.models import Exists, OuterRef, Q, QuerySet
 from brokers.alerts.models import Channel, Notification
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.core.large_tables import Unindexed, match_unindexed
-from brokers.core.text import formats
-from brokers.findings.models import SYSTEM_GROUP_PREFIX
-from dashboard.problems.system.fault import Fault
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.findings.system import SYSTEM_GROUP_PREFIX, SystemKind
 
 # A channel that fails for this long is a problem.
 FAILS_MS = 5 * MINUTE_MS
@@ -24,22 +23,22 @@ def list_enabled_channels() -> list[Channel]:
     return list(Channel.objects.filter(enabled=True).order_by("name"))
 
 
-def iter_channel_faults(now_ms: int) -> Iterator[Fault]:
+def iter_channel_faults(now_ms: int) -> Iterator[Finding]:
     channels = list_enabled_channels()
     failing = [channel for channel in channels if is_channel_failing(channel, now_ms)]
     are_all_failing = failing == channels
     effect = "No channel works, so nobody is notified. " if are_all_failing else ""
     for channel in failing:
-        since = formats.format_time_of_day(channel.failing_since_ms, dt.UTC, now_ms)
-        yield Fault(
-            subject=str(channel.pk),
-            name=channel.name,
+        yield Finding(
+            kind=SystemKind.CHANNEL,
+            code=str(channel.pk),
+            label=channel.name,
             title=f"Notification channel {channel.name} is failing",
-            detail=f"{effect}Notifications to {channel.name} have failed since {since} UTC.",
+            detail=f"{effect}Notifications to {channel.name} keep failing.",
             advice="Fix the channel or its receiver, then send a test in Settings › Notifications.",
             error=channel.last_error,
-            severity="critical" if are_all_failing else "warning",
-            started_ms=channel.failing_since_ms,
+            severity=Severity.CRITICAL if are_all_failing else Severity.WARNING,
+            since_ms=channel.failing_since_ms,
         )
 
 

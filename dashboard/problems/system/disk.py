@@ -6,15 +6,18 @@ from itertools import pairwise
 
 from brokers.alerts.models import Channel, Notification, Recipient
 from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS
+from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.findings.codes import Code
 from brokers.findings.faults import ProblemIdentity
-from brokers.findings.models import SystemProblem
+from brokers.findings.finding import Finding
+from brokers.findings.models import Occurrence
+from brokers.findings.system import SystemKind, select_system_problems
 from brokers.jobs.periodic.models import DiskSample
 from brokers.polling.disk import ON_SERVER, REMEDY, get_disk_space
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
-from dashboard.problems.system.fault import Fault
+from dashboard.problems.system.fault import build_fault
 
 SAMPLE_MS = 10 * MINUTE_MS
 # Space must shrink in this many periods in a row, so that one large file isn't a trend.
@@ -24,7 +27,7 @@ _HORIZONS_MS = {SAMPLE_MS: 2 * HOUR_MS, HOUR_MS: 12 * HOUR_MS, DAY_MS: 7 * DAY_M
 _KEEP_MS = (_PERIODS + 1) * DAY_MS
 # With less than this above the reserve, no trend is needed.
 _LEAST_SPARE_BYTES = 128 * 2**20
-_FILLING = "filling"
+_FILLING = "low"
 _FULL = "full"
 # A broker reports the full disk once its poll is overdue and its problem has lasted 30 seconds.
 _BROKER_REPORT_MS = 2 * MINUTE_MS
@@ -63,7 +66,7 @@ def read_disk_health(now_ms: int) -> DiskHealth:
     space = get_disk_space()
     if space.free is None:
         return DiskHealth(None, PollState.objects.filter(broker__paused=False, error_kind="storage").exists())
-    is_open = SystemProblem.objects.filter(kind=SystemProblem.Kind.DISK, subject=_FILLING, ended_ms=None).exists()
+    is_open = select_system_problems().filter(kind=SystemKind.DISK, code=_FILLING, ended_ms=None).exists()
     if space.is_low:
         return DiskHealth(space.free, is_full=True, is_filling=is_open)
     # An open problem needs twice the margin to resolve, so that it doesn't flap.
@@ -80,31 +83,37 @@ def read_disk_health(now_ms: int) -> DiskHealth:
     return DiskHealth(space.free, is_full=False, is_filling=is_filling, full_in_ms=min(forecasts, default=None))
 
 
-def iter_disk_faults(now_ms: int) -> Iterator[Fault]:
+def iter_disk_faults(now_ms: int) -> Iterator[Finding]:
     disk = read_disk_health(now_ms)
     if disk.is_filling:
         advice = "Free up disk space or shorten the retention."
-        yield Fault(
-            subject=_FILLING, name="Data disk", title="Data disk is filling", detail=disk.summary, advice=advice
+        yield build_fault(
+            kind=SystemKind.DISK,
+            code=_FILLING,
+            label="Data disk",
+            title="Data disk is filling",
+            detail=disk.summary,
+            advice=advice,
         )
     if disk.is_full:
-        yield Fault(
-            subject=_FULL,
-            name="Data disk",
+        yield Finding(
+            kind=SystemKind.DISK,
+            code=_FULL,
+            label="Data disk",
             title="Data disk is full",
             detail=disk.summary,
             advice=REMEDY,
-            severity="critical",
+            severity=Severity.CRITICAL,
         )
 
 
-def is_left_to_brokers(problem: SystemProblem, channel: Channel, now_ms: int) -> bool:
+def is_left_to_brokers(problem: Occurrence, channel: Channel, now_ms: int) -> bool:
     """Return whether this is a full disk that a broker's own problem has reported to the channel, or soon may."""
-    if (problem.kind, problem.subject) != (SystemProblem.Kind.DISK, _FULL):
+    if (problem.kind, problem.code) != (SystemKind.DISK, _FULL):
         return False
     broker_ids = Broker.objects.filter(paused=False).values_list("pk", flat=True)
     keys = [ProblemIdentity(pk, "broker", "", "", Code.NOT_STORED.value).key for pk in broker_ids]
-    if keys and channel.problems and now_ms - problem.found_ms < _BROKER_REPORT_MS:
+    if keys and channel.problems and now_ms - problem.started_ms < _BROKER_REPORT_MS:
         return True
     notified = Recipient.objects.filter(problem_key__in=keys, channel=channel, ended_ms=None, sent_ms__isnull=False)
     return notified.filter(closed_ms=None).exclude(notification__outcome=Notification.Outcome.GIVEN_UP).exists()

@@ -5,7 +5,7 @@ import logging
 from django.conf import settings
 
 from brokers.core import clock
-from brokers.findings.models import SystemProblem
+from brokers.findings.system import SystemKind
 from brokers.jobs.periodic.models import HeartbeatPing
 from brokers.jobs.periodic.parts import record_failure, record_skip
 from brokers.notifications.channels.base import DeliveryError
@@ -21,7 +21,7 @@ def beat() -> bool:
     status = read_system_status(clock.now_ms())
     if not status.is_self_check_running:
         # The self-check can't report its own failure. If this fails too, no ping is sent.
-        check_faults(SystemProblem.Kind.TASK, status.now_ms)
+        check_faults(SystemKind.TASK, status.now_ms)
     url = settings.WARREN_HEARTBEAT_URL
     if not url:
         return False

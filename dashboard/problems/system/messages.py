@@ -1,5 +1,6 @@
 """The text of system problems' notifications."""
 
+import datetime as dt
 from collections.abc import Sequence
 
 from django.urls import reverse
@@ -7,7 +8,8 @@ from msgspec.structs import replace
 
 from brokers.alerts.models import Notification
 from brokers.core.text import formats
-from brokers.findings.models import SystemProblem
+from brokers.findings.models import Occurrence
+from brokers.findings.system import SystemKind
 from brokers.notifications.message import AlertedObject, Message
 from brokers.notifications.text.layout import MOST_LINES, truncate_lines
 from brokers.notifications.text.public_url import build_notification_link
@@ -18,21 +20,21 @@ from dashboard.problems.system.channels import get_undelivered_notifications
 _FIRST_ALERT_ID = -1_000_000_000
 
 
-def build_firing_message(problem: SystemProblem, first: Message | None, now_ms: int, *, with_details: bool) -> Message:
+def build_firing_message(problem: Occurrence, first: Message | None, now_ms: int, *, with_details: bool) -> Message:
     """`first` is the problem's first message, if any. Receivers identify an alert by the names in that message."""
-    is_channel = problem.kind == SystemProblem.Kind.CHANNEL
+    is_channel = problem.kind == SystemKind.CHANNEL
     lines = _list_details(problem) if with_details else ["Contact an administrator of Warren."]
     subject = AlertedObject(
         alert=_FIRST_ALERT_ID - problem.pk,
         kind="system",
-        name=first.objects[0].name if first else problem.name,
+        name=first.objects[0].name if first else problem.label,
         line=problem.title,
         fired_ms=problem.started_ms,
         problem=f"system-{problem.pk}",
     )
     return Message(
         status=(Notification.Kind.CHANNEL if is_channel else Notification.Kind.FIRING).value,
-        title=problem.title if is_channel else _format_title(problem.severity.capitalize(), problem),
+        title=problem.title if is_channel else _format_title(problem.severity.capitalize(), problem.title),
         at_ms=now_ms,
         lines=tuple(lines),
         count=1,
@@ -45,34 +47,36 @@ def build_firing_message(problem: SystemProblem, first: Message | None, now_ms: 
     )
 
 
-def build_resolved_message(problem: SystemProblem, sent: Sequence[Message], now_ms: int) -> Message:
+def build_resolved_message(problem: Occurrence, sent: Sequence[Message], now_ms: int) -> Message:
     """Return the message that resolves what one channel was sent."""
-    duration = formats.format_duration(max(0, (problem.ended_ms or now_ms) - problem.started_ms) / 1000)
+    subject = sent[0].objects[0]
+    duration = formats.format_duration(max(0, (problem.ended_ms or now_ms) - (subject.fired_ms or now_ms)) / 1000)
     line = f"Resolved after {duration}."
-    if problem.kind == SystemProblem.Kind.TOKEN:
+    if problem.kind == SystemKind.TOKEN:
         line = "The token was revoked, or is no longer in use."
     return replace(
         sent[0],
         status=Notification.Kind.RESOLVED.value,
-        title=_format_title("Resolved", problem),
+        title=_format_title("Resolved", problem.title or subject.line),
         at_ms=now_ms,
         lines=(line,),
-        objects=(replace(sent[0].objects[0], line=line, ended_ms=problem.ended_ms),),
+        objects=(replace(subject, line=line, ended_ms=problem.ended_ms),),
         incidents=tuple(dict.fromkeys(incident for message in sent for incident in message.incidents)),
         recipients=(),
         advice="",
     )
 
 
-def _format_title(prefix: str, problem: SystemProblem) -> str:
-    return truncate_as_single_line(f"{prefix}: {problem.title} (Warren)", 300)
+def _format_title(prefix: str, title: str) -> str:
+    return truncate_as_single_line(f"{prefix}: {title} (Warren)", 300)
 
 
-def _list_details(problem: SystemProblem) -> list[str]:
-    if problem.kind != SystemProblem.Kind.CHANNEL:
+def _list_details(problem: Occurrence) -> list[str]:
+    if problem.kind != SystemKind.CHANNEL:
         return [line for line in (problem.detail, problem.error) if line]
-    lines = [f"{problem.detail.removesuffix('.')}: {problem.error}"]
-    undelivered = get_undelivered_notifications(int(problem.subject), problem.started_ms)
+    since = formats.format_time_of_day(problem.started_ms, dt.UTC)
+    lines = [f"{problem.detail.removesuffix('.')} (since {since} UTC): {problem.error}"]
+    undelivered = get_undelivered_notifications(int(problem.code), problem.started_ms)
     if titles := [row.message["title"] for row in undelivered[:MOST_LINES]]:
         lines += ["", "Not delivered so far:", *truncate_lines(titles, undelivered.count())]
     return lines

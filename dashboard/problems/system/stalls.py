@@ -1,16 +1,20 @@
 """Notices that polling, delivery or a task has stopped without an error, for example because a process is down."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from brokers.core.clock import MINUTE_MS
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.findings.system import SystemKind
 from brokers.notifications.delivery import CHANNEL_PART, get_due_notifications
 from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.polling.disk import get_disk_space
 from brokers.polling.models import PollState
 from dashboard import schedule
 from dashboard.core.config.data_folder import COMMAND
-from dashboard.problems.system.fault import Fault, format_names
+from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.task_health import TaskHealth, list_task_health
 
 # The longest poll interval is five minutes.
@@ -40,7 +44,7 @@ def is_delivery_stalled(tasks: Sequence[TaskHealth], now_ms: int) -> bool:
     return bool(parts - failing) and DELIVER.label not in failing
 
 
-def iter_stall_faults(now_ms: int) -> Iterator[Fault]:
+def iter_stall_faults(now_ms: int) -> Iterator[Finding]:
     """Yield the stalls that no other system problem explains. A stopped worker is one fault."""
     tasks = list_task_health(now_ms)
     is_explained = any(
@@ -55,18 +59,19 @@ def iter_stall_faults(now_ms: int) -> Iterator[Fault]:
         yield _build_fault("worker", TRACK.label, "Detected problems aren’t being recorded or sent.")
     elif overdue:
         fault = _build_fault("tasks", "Background work", f"Not run for hours: {format_names(overdue)}.")
-        yield replace(fault, severity="warning", delay_ms=_SIDE_TASK_CATCH_UP_MS)
+        yield replace(fault, severity=Severity.WARNING, delay_ms=_SIDE_TASK_CATCH_UP_MS)
     if is_delivery_stalled(tasks, now_ms):
         yield _build_fault("delivery", "Delivery", "Notifications are due, but aren’t being sent.")
 
 
-def _build_fault(subject: str, name: str, detail: str) -> Fault:
-    return Fault(
-        subject=subject,
-        name=name,
+def _build_fault(subject: str, name: str, detail: str) -> Finding:
+    return Finding(
+        kind=SystemKind.STALL,
+        code=subject,
+        label=name,
         title=f"{name} has stopped",
         detail=detail,
         advice=f"Run “{COMMAND} doctor” to check Warren’s processes and clock.",
-        severity="critical",
+        severity=Severity.CRITICAL,
         delay_ms=_CATCH_UP_MS,
     )

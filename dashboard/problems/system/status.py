@@ -5,9 +5,8 @@ from functools import cached_property
 
 from brokers.alerts.models import Channel, Notification
 from brokers.core.clock import MINUTE_MS
-from brokers.core.large_tables import match_unindexed
-from brokers.findings.models import SystemProblem
-from brokers.findings.system import list_system_problems
+from brokers.findings.models import Occurrence
+from brokers.findings.system import SystemKind, list_system_problems
 from brokers.notifications.delivery import CHANNEL_PART
 from dashboard import schedule
 from dashboard.accounts.models import ApiToken
@@ -38,11 +37,11 @@ class SystemStatus:
         self.now_ms = now_ms
 
     @cached_property
-    def problems(self) -> list[SystemProblem]:
+    def problems(self) -> list[Occurrence]:
         return list_system_problems()
 
     @cached_property
-    def active_problems(self) -> list[SystemProblem]:
+    def active_problems(self) -> list[Occurrence]:
         """The open problems that aren't resolving. This doesn't wait for the next self-check."""
         return select_active_problems(self.problems, self.now_ms)
 
@@ -92,7 +91,7 @@ class SystemStatus:
 
     def _iter_blockers(self) -> Iterator[str]:
         is_disk_full = any(
-            one.kind == SystemProblem.Kind.DISK and one.severity == "critical" and one.missing_ms is None
+            one.kind == SystemKind.DISK and one.severity == "critical" and one.missing_ms is None
             for one in self.problems
         )
         if is_disk_full or not has_polled_recently(self.now_ms):
@@ -104,9 +103,7 @@ class SystemStatus:
                 yield f"{task.name} has stopped."
             if not (task.is_failing and task.is_essential):
                 continue
-            if task.fails_everywhere or self._is_report_overdue(
-                SystemProblem.Kind.TASK, task.name, task.failing_since_ms
-            ):
+            if task.fails_everywhere or self._is_report_overdue(SystemKind.TASK, task.name, task.failing_since_ms):
                 yield f"{task.name} is failing."
         yield from self._iter_channel_blockers()
 
@@ -117,16 +114,15 @@ class SystemStatus:
             yield "Every notification channel is failing."
             return
         for channel in self.failing_channels:
-            if self._is_report_overdue(SystemProblem.Kind.CHANNEL, str(channel.pk), channel.failing_since_ms):
+            if self._is_report_overdue(SystemKind.CHANNEL, str(channel.pk), channel.failing_since_ms):
                 yield f"Channel {channel.name} is failing, and nobody has been notified."
 
-    def _is_report_overdue(self, kind: str, subject: str, since_ms: int | None) -> bool:
+    def _is_report_overdue(self, kind: str, code: str, since_ms: int | None) -> bool:
         """Return whether a fault's problem is neither acknowledged, nor delivered, nor about to be delivered."""
-        problem = next((one for one in self.problems if (one.kind, one.subject) == (kind, subject)), None)
-        if problem is None:
-            # A task can take as long as a channel to count as failing, because polls can be five minutes apart.
-            return not self.channels or abs(self.now_ms - (since_ms or 0)) >= FAILS_MS + _REPORT_MS
-        sent = get_notifications(problem).filter(match_unindexed("outcome", Notification.Outcome.SENT))
-        if problem.acknowledged_ms or sent.exists():
+        problem = next((one for one in self.problems if (one.kind, one.code) == (kind, code)), None)
+        reports = list(get_notifications(problem, self.now_ms).defer("message")) if problem else []
+        if (problem and problem.acknowledged_ms) or any(one.outcome == Notification.Outcome.SENT for one in reports):
             return False
-        return not self.channels or abs(self.now_ms - problem.found_ms) >= _REPORT_MS
+        # A task can take as long as a channel to count as failing, because polls can be five minutes apart.
+        found_ms = problem.detected_ms if problem else (since_ms or 0) + FAILS_MS
+        return not self.channels or self.now_ms - (found_ms or 0) >= _REPORT_MS

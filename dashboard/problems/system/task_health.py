@@ -6,6 +6,9 @@ from dataclasses import dataclass, replace
 from brokers.alerts.evaluation.evaluate import EVALUATION, RULE_PART
 from brokers.alerts.models import Channel, Rule
 from brokers.core.clock import HOUR_MS, MINUTE_MS
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.findings.system import SystemKind
 from brokers.jobs.periodic.models import TaskStatus
 from brokers.jobs.periodic.status import list_task_statuses
 from brokers.metrics.derived_columns import FAILURES_PART, LAG_PART, STATES_PART
@@ -15,10 +18,12 @@ from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.problems.broker_problems import ESSENTIAL_PARTS
 from brokers.registry.models import Broker
 from dashboard import schedule
-from dashboard.problems.system.fault import Fault, format_names
+from dashboard.problems.system.fault import format_names
 
 # Each rule is a separate part, but one fault in twenty rules must not page twenty times.
 RULES = "Alert rule evaluation"
+# The self-check reports a failure of this part without the tracker.
+SYSTEM_TRACKING_PART = "System problem tracking"
 # Without any one of these, an alert reaches nobody.
 _ESSENTIAL = frozenset(
     {
@@ -30,6 +35,7 @@ _ESSENTIAL = frozenset(
         EVALUATION,
         RULES,
         ROUTING_PART,
+        SYSTEM_TRACKING_PART,
         *ESSENTIAL_PARTS,
     }
 )
@@ -79,21 +85,22 @@ def list_task_health(now_ms: int) -> list[TaskHealth]:
     return sorted(tasks, key=lambda task: (not task.is_failing, not task.is_essential, task.name))
 
 
-def iter_task_faults(now_ms: int) -> Iterator[Fault]:
+def iter_task_faults(now_ms: int) -> Iterator[Finding]:
     for task in list_task_health(now_ms):
         if not task.is_failing:
             continue
         place = f" on {format_names(task.failing_brokers)}" if task.failing_brokers else ""
         effect = " Notifications may not be sent." if task.is_essential else ""
-        yield Fault(
-            subject=task.name,
-            name=task.name,
+        yield Finding(
+            kind=SystemKind.TASK,
+            code=task.name,
+            label=task.name,
             title=f"{task.name} is failing",
             detail=f"This background task keeps failing{place}.{effect}",
             advice="Warren keeps retrying. See its log for the full error.",
             error=task.error,
-            severity="critical" if task.is_essential else "warning",
-            started_ms=task.failing_since_ms,
+            severity=Severity.CRITICAL if task.is_essential else Severity.WARNING,
+            since_ms=task.failing_since_ms,
         )
 
 

@@ -1,24 +1,22 @@
-"""Views that set a queue's work pattern, and end a silence that lasts until its problem gets worse."""
+"""The view that sets a queue's work pattern."""
 
 from http import HTTPStatus
 
-from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.http import require_http_methods, require_POST
+from django.views.decorators.http import require_http_methods
 
 from brokers.core import clock
 from brokers.core.nul_characters import replace_nul_characters
 from brokers.core.text.queue_links import build_queue_url
 from brokers.teams.models import QueueProfile
-from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.in_place import get_dialog_parent_url
-from dashboard.core.responses import sanitize_local_path
 from dashboard.problems.actions import expectations as acting
 from dashboard.problems.expectation_forms import UNUSED, WorkPatternForm
 from dashboard.problems.queries import expectations as queries
@@ -62,22 +60,6 @@ def expect_work_pattern(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "problems/work_pattern.html", context, status=status)
 
 
-@require_POST
-def unexpect(request: HttpRequest, broker_id: int, expectation_id: int) -> HttpResponse:
-    """Undo an expectation, or answer a question with no."""
-    rights = get_request_rights(request)
-    get_broker_or_404(rights, broker_id)
-    row = queries.get_expectation_or_404(rights, broker_id, expectation_id)
-    try:
-        acting.mark_as_unexpected(get_request_actor(request), row)
-    except ActionRefusedError as error:
-        messages.info(request, str(error))
-    else:
-        messages.success(request, f"“{row.title}” is no longer silenced.")
-    return redirect(sanitize_local_path(request.POST.get("back", "")) or "pages:alert_silences")
-
-
 urlpatterns: list[URLPattern] = [
-    path("brokers/<id:broker_id>/expected/<id:expectation_id>/undo", unexpect, name="expectation_undo"),
     path("brokers/<id:broker_id>/queue/expect", expect_work_pattern, name="queue_expect"),
 ]

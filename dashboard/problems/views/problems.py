@@ -1,6 +1,7 @@
 """The lists of problems and recommendations, and the page of one problem."""
 
 from dataclasses import replace
+from urllib.parse import urlencode
 
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
@@ -17,6 +18,9 @@ from dashboard.accounts.guards import build_broker_not_found_error, get_broker_o
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.common.links.menu_pages import OPEN_PROBLEMS, PROBLEM_HISTORY, RECOMMENDATIONS, TIMELINE
 from dashboard.common.scope import Scope
+from dashboard.core.config.base_path import API_ROOT
+from dashboard.core.csv_format import format_iso_timestamp
+from dashboard.core.time_range.period import parse_period
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.problems.queries.coverage import explain_why_list_may_be_incomplete
 from dashboard.problems.queries.details import build_problem_details
@@ -37,7 +41,8 @@ def problem_list_page(
 ) -> HttpResponse:
     """List the problems of one broker or all brokers. The `open` query parameter names a problem to show expanded."""
     rights, now_ms = get_request_rights(request), clock.now_ms()
-    vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET)
+    period = parse_period(request.GET.dict() if history else {}, now_ms)
+    vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET, period)
     has_filters = bool(filters.params)
     if history:
         filters = replace(filters, status=ProblemStatus.RESOLVED.value)
@@ -65,7 +70,8 @@ def problem_list_page(
         "live": page.cells,
         "params": {"broker": broker_id, "vhost": vhost, "page": str(page.page.number), "open": bool(opened)}
         | {"recommendations": recommendations, "expanded": expanded if page.members else ""}
-        | filters.params,
+        | filters.params
+        | period.query,
         "shape": page.build_live_view(now_ms // 60_000 if opened else 0).shape,
         "selects": [(name, blank, choices, filters.params.get(name)) for name, blank, choices in selects],
         "opened": opened,
@@ -76,6 +82,8 @@ def problem_list_page(
         "now_ms": now_ms,
         "recommendations": recommendations,
         "history": history,
+        "period": period,
+        "csv_url": _build_csv_url(broker_id, vhost, filters),
         "has_filters": has_filters,
         "timeline_url": TIMELINE.build_url(Scope(broker_id, vhost)),
         "title": "Recommendations" if recommendations else "Problems",
@@ -83,6 +91,16 @@ def problem_list_page(
         "rights": rights,
     }
     return render(request, "problems/page.html", context)
+
+
+def _build_csv_url(broker_id: int | None, vhost: str, filters: Filters) -> str:
+    period = filters.period
+    times = {
+        "from": format_iso_timestamp(period.start_ms or 0),
+        "to": period.end_ms and format_iso_timestamp(period.end_ms),
+    }
+    query = {"broker_id": broker_id, "vhost": vhost, "recommendation": "false", **filters.params, **times}
+    return f"{API_ROOT}/problems.csv?{urlencode({name: value for name, value in query.items() if value})}"
 
 
 def _list_status_choices(selected: str, *, recommendations: bool) -> list[tuple[str, str]]:
@@ -115,9 +133,7 @@ def get_problem_or_404(rights: Rights, broker_id: int, key: str) -> Problem:
     get_broker_or_404(rights, broker_id)
     problem = find_problem(rights, broker_id, key, clock.now_ms())
     if problem is None:
-        raise Http404(
-            "This problem doesn’t exist, or you don’t have access to it. Resolved problems are kept for 30 days."
-        )
+        raise Http404("This problem doesn’t exist, or you don’t have access to it.")
     return problem
 
 

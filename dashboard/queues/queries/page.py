@@ -8,6 +8,8 @@ from functools import cached_property, partial
 import numpy as np
 
 from brokers.core.text import formats
+from brokers.detection.detectors.consumers import CONSUMER_STATES
+from brokers.findings.current import get_current_findings
 from brokers.metrics.collected import get_value_with_collected
 from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
@@ -27,7 +29,6 @@ from dashboard.common.queues.verdicts import NO_VERDICT
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.cells import Cell, Cells, ChartPoints, View, hash_static_content
 from dashboard.core.time_range.window import Window
-from dashboard.problems.queries.state_start import find_when_queues_entered_states
 from dashboard.queues.queries import metric_tiles
 from dashboard.queues.queries import state as queue_state
 from dashboard.queues.queries.alert_rules import QueueThreshold, list_queue_thresholds
@@ -150,7 +151,7 @@ def build_queue_page(
     status = build_queue_status(rights, queue, standing, now_ms)
     # A problem can begin later than its queue's state, and two start times would contradict each other.
     needs_start_time = not only_first_screen and not any(line.since for line in status.lines)
-    if needs_start_time and (lasts := _format_start_time(queue, figures, zone, now_ms)):
+    if needs_start_time and (lasts := _format_start_time(queue, figures, zone)):
         standing = queue_state.summarize_queue_state(queue.detail, replace(around, lasts=lasts), state, polls)
     targets = find_dead_letter_queues(queue)
     cells: Cells = {
@@ -258,15 +259,13 @@ def _describe_overflow(queue: VisibleQueue, figures: CurrentMetrics) -> str:
     return describe_full_queue(find_reached_length_limit(queue.detail, now["ready"], now["message_bytes"]))
 
 
-def _format_start_time(queue: VisibleQueue, figures: CurrentMetrics, zone: dt.tzinfo, now_ms: int) -> str:
+def _format_start_time(queue: VisibleQueue, figures: CurrentMetrics, zone: dt.tzinfo) -> str:
     if queue.stale or queue.is_stalled_by_warren:
         return ""
-    start = find_when_queues_entered_states(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(
-        queue.slot
-    )
-    if start is None:
-        return ""
-    return f"since {'before ' if start.before else ''}{formats.format_time_of_day(start.at_ms, zone)}"
+    for one in get_current_findings(queue.facts.id).by_queue.get((queue.vhost, queue.name), ()):
+        if one.onset_ms and CONSUMER_STATES[one.code] == figures.now["consumer_state"]:
+            return f"since {'before ' if one.began_before else ''}{formats.format_time_of_day(one.onset_ms, zone)}"
+    return ""
 
 
 def _determine_state_and_its_metrics(queue: VisibleQueue, figures: CurrentMetrics) -> StateWithMetrics:

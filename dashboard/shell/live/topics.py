@@ -9,19 +9,15 @@ user's identity, unless the topic's `is_personal` returns True.
 """
 
 import datetime as dt
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import parse_qs
 
 import msgspec
-from django.db.models import Max
 from django.utils import timezone
 
-from brokers.alerts.models import Change
-from brokers.core import clock
 from dashboard.accounts.rights import Rights
-from dashboard.alerts.queries.live import build_live_update_for_alerts
 from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url
 from dashboard.charts.queries.page import build_chart_page, build_live_update_for_chart
 from dashboard.cluster.queries.nodes.charts import read_live_broker_chart_points
@@ -33,6 +29,7 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.batch import run_query_or_reuse_stale_result
 from dashboard.core.cells import View
 from dashboard.core.ids import parse_id
+from dashboard.core.time_range.period import parse_period
 from dashboard.dashboards.page import build_live_dashboard_view
 from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import parse_page_number, parse_replay_filter
@@ -54,11 +51,6 @@ from dashboard.timeline.queries.version import hash_latest_timeline_events
 
 Params = Mapping[str, Any]
 TopicView = Callable[[Rights, Params, dt.tzinfo, int], View]
-
-# The Alerts page covers all brokers, so any poll may change it. While no alert changes, recomputing the page takes at
-# most this share of the time.
-_ALERTS_SHARE = 0.05
-_alert_views: dict[Hashable, tuple[float, View]] = {}
 
 
 def _parse_optional_broker_id(params: Params) -> int | None:
@@ -89,18 +81,9 @@ def _get_text_param(params: Params, key: str) -> str:
 
 
 def _build_alerts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for firing alerts, or for pending alerts if the `tab` parameter is `pending`."""
-    pending = params.get("tab") == "pending"
-    newest = Change.objects.aggregate(newest=Max("id"))["newest"]
-    key = rights.scopes, pending, str(zone), newest
-    until, view = _alert_views.get(key, (0.0, None))
-    began = clock.monotonic()
-    if view is None or began >= until:
-        view = build_live_update_for_alerts(rights, now_ms, pending=pending)
-        for old in [other for other, (ends, _) in _alert_views.items() if ends < began]:
-            _alert_views.pop(old, None)
-        _alert_views[key] = clock.monotonic() + (clock.monotonic() - began) / _ALERTS_SHARE, view
-    return view
+    """Return the problems of alert rules, or those that aren't firing yet if the `tab` parameter is `pending`."""
+    status = "pending" if params.get("tab") == "pending" else ""
+    return _build_problems_view(rights, {"source": "alert", "status": status}, zone, now_ms)
 
 
 def _load_overview_page(rights: Rights, params: Params, now_ms: int) -> Overview:
@@ -131,17 +114,13 @@ def _build_all_brokers_view(rights: Rights, _params: Params, zone: dt.tzinfo, no
 
 def _build_problems_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
     """Return the live data for the Problems page. `params` holds its filters, broker, vhost and page number."""
-    vhost, number, filters = (
-        _get_text_param(params, "vhost"),
-        _get_text_param(params, "page"),
-        Filters.from_query_params(params),
-    )
+    period = parse_period({name: _get_text_param(params, name) for name in ("range", "from", "to")}, now_ms)
     page = build_problem_list_page(
         rights,
         _parse_optional_broker_id(params),
-        vhost,
-        filters,
-        number,
+        _get_text_param(params, "vhost"),
+        Filters.from_query_params(params, period),
+        _get_text_param(params, "page"),
         now_ms,
         recommendations=bool(params["recommendations"]) if "recommendations" in params else None,
         expanded=_get_text_param(params, "expanded"),

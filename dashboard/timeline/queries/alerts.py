@@ -1,17 +1,14 @@
 """Reads timeline events for alerts that fired."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import partial
 from itertools import groupby, islice
 
 from django.db.models import Case, F, Q, When
 
 from brokers.alerts.models import Alert
-from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.core.large_tables import iter_in_pages, match_unindexed
-from brokers.findings.models import Occurrence
 from brokers.problems.links import get_alerts_url
-from brokers.registry.slots import BATCH
 from dashboard.timeline.queries.event import Category, Event, Position
 from dashboard.timeline.queries.selection import EventScope, EventSelection, TimelineTarget
 
@@ -40,7 +37,6 @@ def read_alert_events(selection: EventSelection) -> Iterator[Event]:
     for fired_ms, together in islice(groupby(rows, lambda alert: alert.fired_ms or 0), selection.limit):
         for alert in together:
             groups.setdefault((fired_ms, alert.rule_id, alert.broker_id, alert.place), []).append(alert)
-    stored = _load_stored_problem_keys([group[0] for group in groups.values() if len(group) == 1])
     for (fired_ms, _, broker_id, vhost), group in groups.items():
         first, ends = group[0], [alert.ended_ms for alert in group if alert.ended_ms is not None]
         is_open = len(ends) < len(group)
@@ -59,21 +55,8 @@ def read_alert_events(selection: EventSelection) -> Iterator[Event]:
             broker_id=broker_id,
             broker=selection.brokers[broker_id],
             vhost=vhost,
-            url=get_alerts_url(group)
-            if is_open or (len(group) == 1 and get_problem_identity_for_alert(first).key in stored)
-            else "",
+            url=get_alerts_url(group) if is_open or (len(group) == 1 and first.occurrence_id) else "",
         )
-
-
-def _load_stored_problem_keys(alerts: Sequence[Alert]) -> set[str]:
-    """Return the keys of these alerts' problems that are still stored, and didn't end before the alerts began."""
-    keys = list({get_problem_identity_for_alert(alert).key for alert in alerts})
-    since_ms = min((alert.began_ms for alert in alerts), default=0)
-    stored: set[str] = set()
-    for first in range(0, len(keys), BATCH):
-        rows = Occurrence.objects.filter(key__in=keys[first : first + BATCH]).values_list("key", flat=True)
-        stored.update(rows.filter(ended_ms=None).union(rows.filter(ended_ms__gte=since_ms)))
-    return stored
 
 
 def _build_target_filter(target: TimelineTarget) -> Q:

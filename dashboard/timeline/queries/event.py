@@ -19,6 +19,7 @@ class Category(TextChoices):
     CONSUMERS = "consumers", "Consumers"
     NODES = "nodes", "Nodes"
     ACCESS = "access", "Access"
+    PROBLEMS = "problems", "Problems"
     ALERTS = "alerts", "Alert rules"
     TEMPORARY = "temporary", "Temporary queues"
     DOWNTIME = "downtime", "Warren downtime"
@@ -103,7 +104,8 @@ class Event:
         Empty if neither applies.
         """
         if self.end_ms is not None:
-            label = {Category.ALERTS: "Ended at", Category.TEMPORARY: "Last activity"}.get(self.category, "Until")
+            labels = {Category.ALERTS: "Ended at", Category.PROBLEMS: "Ended at", Category.TEMPORARY: "Last activity"}
+            label = labels.get(self.category, "Until")
             return f"{label} {formats.format_time_of_day(self.end_ms, now_ms=self.at_ms)}"
         start = formats.format_time_of_day(self.since_ms, now_ms=self.at_ms) if self.since_ms else ""
         is_long = self.since_ms is not None and self.at_ms - self.since_ms > 120_000

@@ -15,6 +15,7 @@ from dashboard.timeline.queries.event import FREQUENT, Category, Event, Position
 from dashboard.timeline.queries.notes import read_notes
 from dashboard.timeline.queries.observations import read_access_changes, read_node_events, read_observed_changes
 from dashboard.timeline.queries.periods import read_downtimes, read_temporary_queue_summaries
+from dashboard.timeline.queries.problems import read_problem_events
 from dashboard.timeline.queries.selection import EventSelection, TimelineTarget, convert_targets_to_scopes
 
 ALL: Final = frozenset(Category)
@@ -34,6 +35,7 @@ _SOURCES: Final = (
     read_audit_log_events,
     read_access_changes,
     read_alert_events,
+    read_problem_events,
     read_temporary_queue_summaries,
     read_downtimes,
 )
@@ -93,7 +95,7 @@ def list_changes_in_preceding_hour(
 
     Changes to related objects, such as a queue's policies, are included.
     """
-    wanted = frozenset(categories) - {Category.ALERTS, Category.DOWNTIME}
+    wanted = frozenset(categories) - {Category.ALERTS, Category.PROBLEMS, Category.DOWNTIME}
     selection = EventSelection(
         rights,
         *convert_targets_to_scopes(rights, [target]),
@@ -120,7 +122,9 @@ def list_chart_markers(
     places, brokers = convert_targets_to_scopes(rights, targets)
     # On a chart of a whole broker or vhost, every queue's consumers would be noise.
     hidden = {Category.ACCESS} if all(place.objects for place in places) else {Category.ACCESS, Category.CONSUMERS}
-    selection = EventSelection(rights, places, brokers, NOTABLE - hidden, MAX_MARKERS, alerts_on=targets)
+    selection = EventSelection(
+        rights, places, brokers, NOTABLE - hidden - {Category.PROBLEMS}, MAX_MARKERS, alerts_on=targets
+    )
     later: list[Event] = []
     if end_ms is not None:
         later = _read_all_events(replace(selection, since_ms=end_ms + 1, oldest_first=True))[-MAX_MARKERS // 2 :]

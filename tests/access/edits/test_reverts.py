@@ -44,11 +44,11 @@ def test_definitions_import_that_widens_a_permission_again_is_reported(place: Br
     assert finding.says in [one.detail for one in find_permission_problems(build_context(place.broker, 0)).findings]
 
     accept_risks(get_command_line_actor(), place.broker, [finding], "Known", 30)
-    assert split_open_and_accepted_findings(place.broker, list_reverts(place), clock.now())[0] == []
+    assert split_open_and_accepted_findings(place.broker, list_reverts(place))[0] == []
     place.apply({**edit, "read": "^a$"})
     assert list_reverts(place) == []
     place.real.api("POST", "definitions", definitions)
-    assert len(split_open_and_accepted_findings(place.broker, list_reverts(place), clock.now())[0]) == 1
+    assert len(split_open_and_accepted_findings(place.broker, list_reverts(place))[0]) == 1
     place.permit(user, vhost, read="^b$")
     assert list_reverts(place) == []
 

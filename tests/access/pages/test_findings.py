@@ -1,6 +1,5 @@
 """The findings page and accepted risks."""
 
-import datetime as dt
 import re
 from html import unescape
 from urllib.parse import parse_qs
@@ -9,13 +8,12 @@ import msgspec
 import pytest
 from django.core.management import call_command
 from django.test import Client
-from django.utils import timezone
 
-from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.core.severity import Severity
 from brokers.detection.detectors import permissions
+from brokers.findings.expected.models import Silence
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
@@ -99,7 +97,7 @@ def test_accepted_risk_reappears_when_the_acceptance_expires(administrator: Clie
     assert "1 silenced" in said
     assert "Moves in March" in Page.open(administrator, "/silenced").text
     assert AuditEntry.objects.filter(action="access.accept_risk", outcome="done").exists()
-    AcceptedRisk.objects.update(until=timezone.now() - dt.timedelta(minutes=1))
+    Silence.objects.update(ends_ms=1)
     assert "also matches" in words(page(administrator, shop, "/findings"))
 
 
@@ -128,7 +126,7 @@ def test_pattern_with_a_line_break_can_be_accepted(
     stored["permissions"].append({"user": "unused", "vhost": "shop", "configure": "", "write": "", "read": "^a$\n"})
     entered = {**RISK, "code": "mistyped", "user": "unused", "expression": "^a$\r\n", "days": "30", "reason": "Known"}
     assert administrator.post(f"/brokers/{shop.pk}/access/findings/accept", entered).status_code == 302
-    assert AcceptedRisk.objects.get().expression == "^a$\n"
+    assert Silence.objects.get().title == "Mistyped patterns (read ^a$\n)"
 
 
 def test_accepting_a_risk_twice_stores_it_once(shop: Broker) -> None:
@@ -136,7 +134,7 @@ def test_accepting_a_risk_twice_stores_it_once(shop: Broker) -> None:
     actor = get_command_line_actor()
     for _ in range(2):
         accepted_risks.accept_risks(actor, shop, [finding], "It is known.", 30)
-    assert AcceptedRisk.objects.count() == 1
+    assert Silence.objects.count() == 1
 
 
 def test_command_omits_accepted_risks(administrator: Client, shop: Broker, capsys: pytest.CaptureFixture[str]) -> None:
@@ -153,10 +151,10 @@ def test_only_administrators_accept_risks(operator: Client, administrator: Clien
     address = f"/brokers/{shop.pk}/access/findings"
     assert operator.post(f"{address}/accept", {**RISK, "days": "30", "reason": "no"}).status_code == 403
     administrator.post(f"{address}/accept", {**RISK, "days": "30", "reason": "yes"})
-    risk = AcceptedRisk.objects.get()
-    assert operator.post(f"{address}/{risk.pk}/reopen").status_code == 403
-    assert administrator.post(f"{address}/{risk.pk}/reopen").status_code == 302
-    assert not AcceptedRisk.objects.exists()
+    risk = Silence.objects.get()
+    assert operator.post(f"/alerts/silences/{risk.pk}/end").status_code == 403
+    assert administrator.post(f"/alerts/silences/{risk.pk}/end").status_code == 302
+    assert "also matches" in words(page(administrator, shop, "/findings"))
 
 
 def test_silenced_list_shows_a_risk_only_to_its_operators(
@@ -165,10 +163,10 @@ def test_silenced_list_shows_a_risk_only_to_its_operators(
     administrator.post(f"/brokers/{shop.pk}/access/findings/accept", {**RISK, "days": "30", "reason": "Known"})
     viewer = signed_in(make_user("vera", Role.VIEWER))
     texts = [Page.open(client, "/silenced").text for client in (administrator, operator, of_mail, viewer)]
-    assert ["Not anchored: shipping in vhost shop on depot" in text for text in texts] == [True, True, False, False]
+    assert ["on shipping in shop on depot" in text for text in texts] == [True, True, False, False]
     assert ["Silenced 1" in text for text in texts] == [True, True, False, False]
     assert ["End now" in text for text in texts] == [True, False, False, False]
-    assert "No silences" in Page.open(administrator, "/silenced").press("End now").text
+    assert "End now" not in Page.open(administrator, "/silenced").press("End now").text
     assert AuditEntry.objects.filter(action="access.reopen_risk", outcome="done").exists()
 
 

@@ -115,7 +115,7 @@ def test_accepted_risk_reopens_for_wider_permissions_but_not_for_new_queues(obse
         (build_index(observed, ".*", ".*"), 1),
         (build_index(observed, ".*", OWN, OWN), 1),
     ):
-        assert len(split_open_and_accepted_findings(observed, findings_of(index), clock.now())[0]) == count
+        assert len(split_open_and_accepted_findings(observed, findings_of(index))[0]) == count
 
 
 def test_vhost_operator_sees_full_permissions_without_other_vhosts(observed):

@@ -1,16 +1,14 @@
 """One stored object of every kind that a URL can name. Everything in the vhost `theirs` contains `classified`."""
 
 import json
-from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
 from allauth.mfa.models import Authenticator
-from django.utils import timezone
 
-from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.access.analysis.all_findings import compute_all_security_findings
+from brokers.access.analysis.fixes import KEY
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.definitions import fetch_users_and_permissions
 from brokers.access.plans.edits import Edit
@@ -18,9 +16,10 @@ from brokers.access.plans.plan_storage import create_access_plan
 from brokers.access.reviews.lifecycle import NewReview, start_review
 from brokers.access.trials.lifecycle import start_trial
 from brokers.alerts.silences import create_silence
+from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.clock import HOUR_MS, now_ms
-from brokers.findings.expected.models import Expectation
-from brokers.findings.models import SystemProblem
+from brokers.findings.expected.models import Silence
+from brokers.findings.models import Occurrence
 from brokers.jobs.models import Job, JobState
 from brokers.messages.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
@@ -167,8 +166,8 @@ def _store_access(broker: Broker) -> dict[str, Any]:
     review, closed = (start_review(broker, NewReview("classified", VHOST, "ada", None, 30), "ada") for _ in range(2))
     closed.entries.update(decision="keep", comment="classified", decided_by="ada", decided_ms=now_ms())
     close_review(get_command_line_actor(), closed)
-    period = {"accepted_at": timezone.now(), "until": timezone.now() + timedelta(days=1)}
-    risk = AcceptedRisk.objects.create(broker=broker, code="x", user=USER, vhost=VHOST, reason="classified", **period)
+    risk = {"origin": "risk", "fault": "permissions.x", "created_ms": now_ms(), "ends_ms": now_ms() + HOUR_MS}
+    Silence.objects.create(broker=broker, name=USER, vhost=VHOST, reason="classified", **risk)
     return {
         "plans": plan.pk,
         "plans/*/undo": plan.steps.get().number,
@@ -176,7 +175,6 @@ def _store_access(broker: Broker) -> dict[str, Any]:
         "reviews": review.pk,
         "closed_review": closed.pk,
         "entries": review.entries.get().pk,
-        "findings": risk.pk,
         "finding_fields": json.dumps({name: getattr(finding, name) for name in KEY})[1:-1],
     }
 
@@ -246,20 +244,21 @@ def _store_problems(broker: Broker) -> dict[str, Any]:
     problems = list_open_problems(EVERYTHING, broker.pk, None, now_ms()).active
     problem = next(one for one in problems if one.finding and one.fault.name == QUEUE)
     place = {"broker": broker, "vhost": VHOST, "at_ms": now_ms()}
-    expected = Expectation.objects.create(
-        kind="queue", name="classified-other", title="classified", code="x", severity="warning", **place
-    )
+    fault = {"kind": "queue", "name": "classified-other", "title": "classified", "fault": "x", "severity": "warning"}
+    expected = Silence.objects.create(until="worse", broker=broker, vhost=VHOST, created_ms=now_ms(), **fault)
     note = Annotation.objects.create(text="classified", kind="note", who="ada", **place)
     Annotation.objects.create(text="for all", kind="note", who="ada", **place | {"vhost": None})
-    later = {"starts_ms": now_ms() + HOUR_MS, "ends_ms": now_ms() + 2 * HOUR_MS}
-    silence = create_silence(reason="classified", by_whom="ada", broker="shop", vhost=VHOST, **later)
-    system = SystemProblem.objects.create(kind="disk", severity="warning", title="classified", started_ms=1, found_ms=1)
+    weekly = WeeklyHours(days=["sat"], start_time="22:00", end_time="22:01", time_zone="UTC")
+    silence = create_silence(reason="classified", by_whom="ada", broker=broker, vhost=VHOST, weekly=weekly)
+    system = Occurrence.objects.create(
+        kind="disk", severity="warning", title="classified", started_ms=1, since_ms=1, source="system"
+    )
     return {
         "problems": problem.fault.key,
         "seen": ExpectForm(EVERYTHING, problem, None).fault,
         "incidents": problem.incident.key,
         "groups": compute_group_id(problem),
-        **dict.fromkeys(("expected", "expectations"), expected.pk),
+        "expectations": expected.pk,
         **dict.fromkeys(("notes", "annotations"), note.pk),
         **dict.fromkeys(("problems/system", "system/problems"), system.pk),
         "alerts": alert.pk,

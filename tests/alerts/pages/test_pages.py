@@ -7,6 +7,7 @@ import pytest
 from django.test import Client
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
+from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
@@ -99,13 +100,12 @@ def test_users_see_only_alerts_in_their_vhosts(shop):
 def test_alerts_topic_serves_firing_and_pending_alerts(shop, admin):
     rule = make_rule("Waits long")
     fire(rule, shop, "payments", "capture")
-    view = TOPICS["alerts"].view(load_rights(make_user("x", Role.VIEWER)), {"tab": ""}, parse_time_zone(""), now_ms())
-    assert view.cells[f"a.{rule.pk}.{shop.pk}.loud.value"].text == "13 min 14 s"
     fire(rule, shop, "birch", "stock", slot=2, state=AlertPhase.PENDING, fired_ms=None)
-    view = TOPICS["alerts"].view(
-        load_rights(make_user("y", Role.VIEWER)), {"tab": "pending"}, parse_time_zone(""), now_ms()
-    )
-    assert f"a.{rule.pk}.{shop.pk}.pending.value" in view.cells
+    rights = load_rights(make_user("x", Role.VIEWER))
+    for tab, state in (("", AlertPhase.FIRING), ("pending", AlertPhase.PENDING)):
+        view = TOPICS["alerts"].view(rights, {"tab": tab}, parse_time_zone(""), now_ms())
+        key = get_problem_identity_for_alert(Alert.objects.get(state=state)).key
+        assert [name for name in view.cells if name.endswith(".why")] == [f"page.need.{key}.why"]
     assert "1 not firing yet" in get_page_text(admin.get("/problems"))
 
 

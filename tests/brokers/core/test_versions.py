@@ -12,7 +12,7 @@ from brokers.core.versions import check_caches_once
 from brokers.detection import after_poll
 from brokers.detection.expectations.storage import delete_expectations, replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.models import Silence
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
@@ -91,12 +91,23 @@ def test_expectation_that_is_removed_during_detection_no_longer_applies(clock, m
 
     def undo_meanwhile(broker_id):
         snapshot = read_snapshot(broker_id)
-        run_elsewhere(lambda: delete_expectations(list(Expectation.objects.all())))
+        run_elsewhere(lambda: delete_expectations(list(Silence.expectations.all())))
         return snapshot
 
     [finding] = [poll_and_detect() for _ in range(8)][-1]
-    target = {name: getattr(finding, name) for name in ("kind", "vhost", "name", "code", "title", "severity")}
-    replace_expectation(Expectation(broker=broker, origin="user", who="maya", at_ms=now_ms(), recurring=True, **target))
+    target = {name: getattr(finding, name) for name in ("kind", "vhost", "name", "title", "severity")}
+    target["fault"] = finding.code
+    replace_expectation(
+        Silence(
+            broker=broker,
+            origin="user",
+            until="worse",
+            created_by="maya",
+            created_ms=now_ms(),
+            recurring=True,
+            **target,
+        )
+    )
     assert poll_and_detect()[0].verdict
     monkeypatch.setattr(after_poll, "get_latest_snapshot", undo_meanwhile)
     assert not poll_and_detect()[0].verdict

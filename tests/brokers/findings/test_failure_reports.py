@@ -15,7 +15,7 @@ from brokers.core.text.queue_links import build_queue_url
 from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.models import Silence
 from brokers.messages.reading.queue_lock import lock_queue
 from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.lag.time_lag import LagSource
@@ -23,8 +23,6 @@ from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.store import save_snapshot
-from brokers.notifications.compose import create_due_notifications
-from brokers.problems.tracking import track_problems
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex, ObjectName
@@ -37,6 +35,7 @@ from tests.brokers.findings.worked_queue import Message, Workload, iter_polls
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.warren.detectors import detect_problems
+from tests.support.warren.notifying import queue_notifications
 from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
@@ -118,7 +117,7 @@ def test_growth_that_turns_into_failing_is_no_recovery_and_has_a_total(clock) ->
         clock.freeze(at_ms)
         load.burst_every_s = 300 if not any(second >= 300 for second, _ in load.log) else 1
         detect_problems(broker)
-        create_due_notifications(problems=track_problems(at_ms))
+        queue_notifications(at_ms)
 
     make_webhook(fallback=True)
     load.handle, load.speed = handle, 999
@@ -166,9 +165,11 @@ def test_severity_stays_critical_while_most_work_still_fails() -> None:
 def test_expiry_can_be_marked_as_intended() -> None:
     broker = poll(Workload(speed=1, ttl_s=20, target=""))
     assert list_warnings()[0].startswith("critical work: Losing expired messages")
-    target = {"kind": "queue", "vhost": "v", "name": "work", "code": "expiring"}
+    target = {"kind": "queue", "vhost": "v", "name": "work", "fault": "expiring"}
     replace_expectation(
-        Expectation(broker=broker, origin="user", severity="critical", recurring=True, at_ms=0, **target)
+        Silence(
+            broker=broker, origin="user", severity="critical", recurring=True, until="worse", created_ms=0, **target
+        )
     )
     detect_problems(broker)
     assert [warning for warning in list_warnings() if "expir" in warning] == []

@@ -11,7 +11,7 @@ import pytest
 from django.core.management import call_command
 
 from brokers.alerts.models import Rule
-from brokers.findings.models import SystemProblem
+from brokers.findings.models import Occurrence
 from brokers.messages.jobs.archive.archiving import archive_messages
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
@@ -50,7 +50,9 @@ def test_problems_include_recommendations_unless_filtered(warren):
 
 
 def test_system_problems_are_mentioned_and_listed_separately(warren):
-    SystemProblem.objects.create(kind="disk", severity="warning", title="Disk is filling", started_ms=1, found_ms=1)
+    Occurrence.objects.create(
+        kind="disk", severity="warning", title="Disk is filling", started_ms=1, since_ms=1, source="system"
+    )
     status, output, note = warren("problems", "--json")
     assert (status, json.loads(output)) == (0, [])
     assert "Warren itself has 1 open problem" in note

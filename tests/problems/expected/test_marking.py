@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from brokers.alerts.files.rules_file import RulesFileError
 from brokers.core.severity import Severity
 from brokers.findings.expected.levels import suggest_upper_level
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.models import Silence
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence
 from brokers.teams.models import QueueProfile, Team
@@ -76,7 +76,7 @@ def test_dialog_rejects_bad_input_and_a_problem_that_has_changed(shop, path):
     shop.wait(30)
     assert "The level is now 5,000 messages waiting" in dialog.press(MARK).text
     assert signed_in(make_user("vera", Role.VIEWER)).get(path, follow=True).status_code == 403
-    assert not Expectation.objects.exists()
+    assert not Silence.expectations.exists()
 
 
 @pytest.mark.slow
@@ -180,7 +180,7 @@ def test_a_teams_upper_level_survives_an_unknown_level_and_an_absence(shop, appl
         finding = replace(ODD, level=level, may_be_intended=True)
         store_findings(shop.broker, "timeouts", finding)
         shop.wait(30)
-        return Expectation.objects.get()
+        return Silence.expectations.get()
 
     shop.wait(30)
     apply_file(f"- name: A\n  expected: [{{problem: odd, vhost: /{terms}}}]")
@@ -297,7 +297,7 @@ def test_editing_a_teams_entry_keeps_the_first_level(shop, apply_file, level_at_
     apply_file("- {name: A, expected: [{problem: odd, vhost: /, reason: Known}]}")
     assert bool(shop.list_problems()) == (level_at_edit == 5000)
     report(5000)
-    assert Expectation.objects.values_list("reason", "up_to").get() == ("Known", 40)
+    assert Silence.expectations.values_list("reason", "up_to").get() == ("Known", 40)
     assert len(shop.list_problems()) == 1
     apply_file("- {name: A, expected: [{problem: odd, vhost: /, up_to: 6000}]}")
     assert shop.list_problems() == []
@@ -323,6 +323,6 @@ def test_filling_queue_without_consumers_has_one_title_and_closes_with_one_mark(
         dialog = shop.open_dialog()
         assert problem["title"] in dialog.text
         dialog.press(MARK)
-    assert dict(Expectation.objects.values_list("code", "recurring")) == {"filling": False, "no_consumer": False}
+    assert dict(Silence.expectations.values_list("code", "recurring")) == {"filling": False, "no_consumer": False}
     assert shop.run_for_titles(120)["chat"] == [f"Ended: {title} (work on shop)"]
     assert shop.list_problems() == []

@@ -3,11 +3,11 @@
 import pytest
 
 from brokers.core.severity import Severity
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
-from brokers.findings.models import Occurrence
 from tests.support.warren.detectors import store_findings
+from tests.support.warren.notifying import store_occurrence
 from tests.support.warren.pages import Page
 
 
@@ -57,13 +57,13 @@ def test_a_fault_that_begins_after_two_minutes_is_new(shop, fault):
     shop.wait(150)
     vars(shop).update(fault)
     assert len(shop.wait(240)) == 1
-    assert not Expectation.objects.exists()
+    assert not Silence.expectations.exists()
 
 
 @pytest.mark.slow
 def test_an_upgrade_keeps_an_open_problem(shop, clock):
     fault = ProblemIdentity(shop.broker.pk, "queue", "/", "work", "backlog")
-    Occurrence.from_identity(fault, source="health", severity="warning", started_ms=clock.now_ms).save()
+    store_occurrence(fault, source="health", severity="warning", started_ms=clock.now_ms)
     shop.ready = 1200
     shop.consumers = 0
     shop.wait(60)

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from brokers.core.severity import Severity
-from brokers.findings.expected.models import Expectation
+from brokers.findings.expected.models import Silence
 from brokers.findings.finding import Finding
 from brokers.polling.models import PollState
 from dashboard.common.lists.page_builder import build_list_page
@@ -31,7 +31,7 @@ def test_a_second_publisher_reopens_expected_drops(shop, settings, clock):
     dialog = shop.open_dialog()
     assert shop.sent[0].expect_link.endswith(dialog.path.replace("/silence", "/expect"))
     assert "20 unroutable messages per minute" in dialog.text
-    assert not Expectation.objects.exists()
+    assert not Silence.expectations.exists()
     assert list_rates_with_warning() == ["0.3"]
     dialog.press(MARK)
     assert shop.list_problems() == list_rates_with_warning() == []

@@ -5,8 +5,8 @@ import threading
 from brokers.alerts.evaluation.evaluate import EVALUATION, evaluate_rules
 from brokers.core.clock import now_ms
 from brokers.detection.after_poll import detect_after_poll
-from brokers.findings.models import Occurrence, SystemProblem
-from brokers.findings.system import list_system_problems
+from brokers.findings.models import Occurrence
+from brokers.findings.system import SystemKind, list_system_problems
 from brokers.jobs.periodic import parts
 from brokers.jobs.periodic.runner import is_task_due, run_task
 from brokers.jobs.periodic.watchdog import check_running_tasks
@@ -97,7 +97,7 @@ class Scene:
 
     def list_failing_parts(self):
         """Return the names in Warren's own problems."""
-        check_faults(SystemProblem.Kind.TASK, self.clock.now_ms)
+        check_faults(SystemKind.TASK, self.clock.now_ms)
         return [problem.name for problem in list_system_problems()]
 
     def _block(self):

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.matching import Origin, build_expectation
+from brokers.findings.expected.matching import build_expectation
+from brokers.findings.expected.models import Origin
 from brokers.findings.models import Occurrence
 from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team

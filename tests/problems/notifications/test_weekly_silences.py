@@ -5,20 +5,22 @@ import datetime as dt
 import pytest
 
 from brokers.alerts.causes import is_message_loss
-from brokers.alerts.models import Silence
 from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.alerts.tasks import tidy
 from brokers.alerts.weekly_hours import WEEKDAYS
+from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
+from brokers.findings.system import SystemKind
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_due_notifications
 from dashboard.accounts.rights import Role
+from dashboard.problems.system.self_check import check_faults
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
+from tests.support.warren.notifying import queue_notifications
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
@@ -86,32 +88,36 @@ def test_loss_is_hidden_only_by_a_weekly_silence_of_that_problem(site):
 def test_broad_weekly_silence_covers_failures_that_lose_nothing(site, code, is_silenced):
     site.api.call("POST", "/alerts/silences", SILENCE)
     fault = ProblemIdentity(site.broker.pk, "queue", "/", "import", code)
-    silences = BrokerSilences(Silence.objects.all(), site.broker.name)
+    silences = BrokerSilences(Silence.objects.all(), site.broker)
     assert bool(silences.find_silences_for_problem(fault, is_loss=is_message_loss(fault, None))) == is_silenced
 
 
 def test_old_clients_see_one_period_and_can_end_the_silence(site):
     created = site.api.call("POST", "/alerts/silences", SILENCE).json()
     assert (created["starts_at"][:16], created["ends_at"][:16]) == ("2027-03-20T21:00", "2027-03-21T05:00")
-    site.go_to("03-27 22:00")  # No worker has renewed it.
+    site.go_to("03-27 22:00")
     [listed] = site.api.get("/alerts/silences")["items"]
     assert (listed["weekly"], listed["ends_at"][:16]) == (NIGHT, "2027-03-28T04:00")
     assert site.api.status(f"/alerts/silences/{listed['id']}", "DELETE") == 204
-    create_due_notifications()
+    queue_notifications()
     assert site.api.get("/alerts/silences")["items"] == []
 
 
-def test_silence_in_an_unknown_time_zone_ends_and_breaks_nothing(site, caplog):
+def test_silence_in_an_unknown_time_zone_is_reported_and_breaks_nothing(site):
     site.api.call("POST", "/alerts/silences", SILENCE)
-    Silence.objects.update(weekly=NIGHT | {"time_zone": "Mars/Olympus"})
+    Silence.objects.update(weekly=NIGHT | {"time_zone": "Mars/Olympus"}, version=1)
+    site.api.call("POST", "/alerts/silences", SILENCE | {"object": "ship.*"})
     site.go_to("03-27 22:00")
     client = signed_in(make_user("mara", Role.OPERATOR))
-    assert [Page.open(client, path).status for path in ("/problems", "/silenced")] == [200, 200]
-    assert site.api.get("/alerts/silences")["items"] == []
-    site.faults["pay.a"] = "stopped"
-    assert site.receive(5) == ["Warning: No consumers"]
-    assert caplog.text.count("time zone is unknown: Sat 22:00–06:00 (Mars/Olympus)") == 1
-    assert "Silenced 1" not in Page.open(client, "/silenced").text
+    assert Page.open(client, "/problems").status == 200
+    assert len(site.api.get("/alerts/silences")["items"]) == 1
+    site.faults = {"pay.a": "stopped", "ship.a": "stopped"}
+    check_faults(SystemKind.SILENCE, site.clock.now_ms)
+    broken = Silence.objects.earliest("pk")
+    assert site.receive(5) == [f"Warning: Silence {broken.pk} can’t be applied", "Warning: No consumers"]
+    assert "Not applied" in Page.open(client, "/silenced").text
+    Page.open(client, f"/alerts/silences/{broken.pk}/delete").press("Delete silence")
+    assert "Not applied" not in Page.open(client, "/silenced").text
 
 
 def test_invalid_hours_are_rejected(site):
@@ -139,13 +145,18 @@ def test_both_dialogs_create_weekly_silences_that_the_list_can_end(site):
             assert (refused.status, error in refused.text) == (422, True), wrong
         dialog.press("Silence", **entered)
     assert [one.weekly for one in Silence.objects.all()] == [NIGHT, NIGHT]
-    site.go_to("03-27 22:00")  # No worker has renewed them.
-    for count in (2, 1):
+    site.go_to("03-27 22:00")
+    for _ in range(2):
         listed = Page.open(client, "/silenced")
-        assert f"Silenced {count}" in listed.text
+        assert "Silenced 2" in listed.text
         assert "Sat 22:00–06:00 (Europe/Berlin)" in listed.text
         listed.press("End now")
     assert get_active_silences(site.clock.now_ms) == []
+    site.go_to("04-03 22:00")
+    for count in (2, 1):
+        assert len(get_active_silences(site.clock.now_ms)) == count
+        Page.open(client, "/silenced").follow("Delete…").press("Delete silence")
+    assert get_active_silences(site.clock.now_ms + 7 * 86_400_000) == []
 
 
 def test_cleanup_keeps_a_weekly_silence_from_an_old_backup(site, clock):

@@ -7,7 +7,6 @@ import pytest
 from brokers.alerts.models import Channel
 from brokers.core.clock import now_ms
 from brokers.notifications.channels import services
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_test
 from brokers.teams.models import Team
 from dashboard.problems.system.heartbeat import beat
@@ -15,13 +14,14 @@ from tests.alerts.receivers import status
 from tests.alerts.rows import make_alerts, make_rule
 from tests.problems.system.support import Installation, list_payloads, list_titles
 from tests.support.builders import make_broker
+from tests.support.warren.notifying import queue_notifications
 
 pytestmark = pytest.mark.gate
 
 
 def fire_alert(warren: Installation) -> None:
     make_alerts(make_rule("Lag", severity="critical", notify=["pager"]), make_broker("shop"), "q", fired_ms=now_ms())
-    warren.run(1, create_due_notifications)
+    warren.run(1, queue_notifications)
 
 
 def test_heartbeat_stops_while_the_only_channel_rejects_everything(warren: Installation) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from brokers.core.clock import now, now_ms
-from brokers.findings.models import SystemProblem
+from brokers.findings.models import Occurrence
 from dashboard.accounts import tokens
 from dashboard.accounts.models import ApiToken, AuditEntry, Role
 from dashboard.accounts.rights import load_rights
@@ -55,14 +55,14 @@ def test_users_see_only_what_their_role_allows() -> None:
         assert "hidden-token" not in text, path
         assert "RuntimeError" not in text, path
         assert "Job cleanup" not in limited.get(path).text, path
-    url = f"/problems/system/{SystemProblem.objects.get(title=TITLE).pk}/acknowledge"
+    url = f"/problems/system/{Occurrence.objects.get(title=TITLE).pk}/acknowledge"
     assert viewer.post(url).status_code == 403
     assert limited.post(url).status_code == 404
 
 
 def test_operator_acknowledges_until_the_problem_resolves(warren: Installation) -> None:
     client = signed_in(make_user("otto", Role.OPERATOR))
-    pk = SystemProblem.objects.get(title=TITLE).pk
+    pk = Occurrence.objects.get(title=TITLE).pk
     api = f"/api/v1/system/problems/{pk}/acknowledge"
     client.post(f"/problems/system/{pk}/acknowledge")
     assert "1 of 1 acknowledged." in client.get("/problems").text

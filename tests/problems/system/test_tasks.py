@@ -5,10 +5,12 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.models import Channel, Rule
+from brokers.alerts.models import Channel, Notification, Rule
 from brokers.core.clock import now_ms
-from brokers.findings.models import SystemProblem
+from brokers.findings.models import Occurrence
+from brokers.findings.system import SystemKind
 from brokers.notifications.channels import services
+from brokers.problems.tracking import Tracker
 from dashboard import schedule
 from dashboard.problems.system import self_check
 from dashboard.problems.system.heartbeat import beat
@@ -36,6 +38,25 @@ def test_side_task_notifies_once_and_resolves(warren: Installation, brokers: int
     assert not list_titles()
 
 
+def test_broken_tracker_is_reported_without_it(warren: Installation, monkeypatch) -> None:
+    ops = warren.add_channel("ops", fallback=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(Tracker, "update", crash)
+        assert not warren.run(6)
+    assert warren.run(4)
+    titles = [f"{prefix}: System problem tracking is failing (Warren)" for prefix in ("Critical", "Resolved")]
+    assert list_received(ops) == titles
+
+
+def test_bad_row_stops_no_other_problem(warren: Installation) -> None:
+    ops = warren.add_channel("ops", fallback=True)
+    warren.run(3, partial(record_run, "Job cleanup"))
+    Occurrence.objects.update(severity="damaged", title="")
+    Notification.objects.update(message={})
+    warren.run(3, lambda: [record_run(name) for name in ("Job cleanup", "Alert cleanup")])
+    assert "Warning: Alert cleanup is failing (Warren)" in list_received(ops)
+
+
 def test_failing_notify_task_notifies_and_stops_the_heartbeat(warren: Installation, settings: Any) -> None:
     settings.WARREN_REMIND_HOURS = 0.1
     ops = warren.add_channel("ops", least="critical")
@@ -44,7 +65,7 @@ def test_failing_notify_task_notifies_and_stops_the_heartbeat(warren: Installati
     assert list_received(ops) == ["Critical: Notification creation is failing (Warren)"]
     warren.run(1, fail, minutes=7)
     assert len(ops.requests) == 2
-    SystemProblem.objects.update(acknowledged_ms=now_ms())
+    Occurrence.objects.update(acknowledged_ms=now_ms(), acknowledged_severity="critical")
     assert not warren.run(1, fail, minutes=7)
     assert len(ops.requests) == 2
 
@@ -67,8 +88,8 @@ def test_failing_self_check_is_reported_or_stops_the_heartbeat(warren: Installat
     assert not warren.run(1)
 
 
-@pytest.mark.parametrize("kind", [kind for kind in self_check.DETECTORS if kind != SystemProblem.Kind.TASK])
-def test_failing_detector_is_a_problem(warren: Installation, monkeypatch: Any, kind: SystemProblem.Kind) -> None:
+@pytest.mark.parametrize("kind", [kind for kind in self_check.DETECTORS if kind != SystemKind.TASK])
+def test_failing_detector_is_a_problem(warren: Installation, monkeypatch: Any, kind: SystemKind) -> None:
     monkeypatch.setitem(self_check.DETECTORS, kind, crash)
     assert warren.run(3)
     assert list_titles() == [f"{kind.label} self-check is failing"]
@@ -78,7 +99,7 @@ def test_failing_detector_keeps_its_problem_open(warren: Installation, monkeypat
     make_broker()
     warren.is_polling = False
     assert not warren.run(3)
-    monkeypatch.setitem(self_check.DETECTORS, SystemProblem.Kind.STALL, crash)
+    monkeypatch.setitem(self_check.DETECTORS, SystemKind.STALL, crash)
     warren.run(3)
     assert list_titles() == ["Polling has stopped", "Stall self-check is failing"]
 
@@ -90,7 +111,7 @@ def test_start_after_a_week_off_is_no_problem(warren: Installation) -> None:
     warren.run(1, minutes=7 * 24 * 60)
     warren.is_polling = True
     assert warren.run(1)
-    assert not SystemProblem.objects.exists()
+    assert not Occurrence.objects.exists()
 
 
 def test_stalled_delivery_stops_the_heartbeat(warren: Installation) -> None:

@@ -10,7 +10,6 @@ import pytest
 from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.messages.reading.queues.unacked import HOW_TO_FREE
 from brokers.metrics.series.metrics import Kind
-from brokers.notifications.compose import create_due_notifications
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
@@ -22,6 +21,7 @@ from dashboard.queues.queries.read_consumers_and_bindings import FetchedQueueDet
 from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
+from tests.support.warren.notifying import queue_notifications
 from tests.support.warren.pages import Page, read_html
 
 FILLING = QueueVerdict(State.PROBLEM, (Badge("critical", "Full in 5 min", "", "critical"),))
@@ -83,7 +83,7 @@ def test_queue_with_a_firing_alert_is_listed_first(client, is_suppressed: bool) 
         node = {"broker": broker, "kind": "node", "slot": 0, "object": "rabbit@a"}
         Alert.objects.create(rule=down, severity="critical", state=AlertPhase.FIRING, began_ms=1, fired_ms=1, **node)
         make_webhook(fallback=True)
-        assert create_due_notifications() == 1
+        assert queue_notifications() == 1
     client.force_login(make_user("v", Role.VIEWER))
 
     page = read_html(client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud"))

@@ -1,28 +1,19 @@
-"""Finding the minute in which a queue entered its current state, from the stored history."""
+"""Finding when a queue entered its current state, from the stored history."""
 
 import datetime as dt
 import math
 import time
-from typing import Any
 
 import numpy as np
 import pytest
-from django.db import connection
-from django.test.utils import CaptureQueriesContext
 
+from brokers.detection.analysis.onsets import find_state_start
 from brokers.metrics.consumer_states.state import ConsumerState
-from brokers.metrics.read import SeriesByObject, read_metrics_by_object
 from brokers.metrics.series.metrics import Kind
-from brokers.registry.models import Broker, BrokerObject
+from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.queues.visible_queue import find_queue
-from dashboard.problems.queries import state_start
-from dashboard.problems.queries.state_start import (
-    StateStart,
-    find_when_queue_entered_state,
-    find_when_queues_entered_states,
-)
 from dashboard.queues.queries.page import build_queue_page
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
@@ -34,21 +25,27 @@ OK, STALLED, BEHIND, NAN = ConsumerState.OK, ConsumerState.STALLED, ConsumerStat
 @pytest.mark.parametrize(
     ("named", "since"),
     [
-        ([OK, OK, STALLED, STALLED], StateStart(120, before=False)),
-        ([OK, STALLED, OK, STALLED], StateStart(180, before=False)),
+        ([OK, OK, STALLED, STALLED], (2, False)),
+        ([OK, STALLED, OK, STALLED], (3, False)),
         # A state that predates the history has no known start.
-        ([NAN, STALLED, STALLED], StateStart(60, before=True)),
+        ([NAN, STALLED, STALLED], (1, True)),
         # A gap does not end a state, but a different state does.
-        ([OK, STALLED, NAN, STALLED], StateStart(60, before=False)),
+        ([OK, STALLED, NAN, STALLED], (1, False)),
         ([OK, STALLED, BEHIND, NAN], None),
         ([OK, OK], None),
         ([NAN, NAN], None),
         ([], None),
     ],
 )
-def test_start_time_comes_from_the_latest_state_change(named: list[float], since: StateStart | None) -> None:
-    times = np.arange(len(named), dtype=np.int64) * 60
-    assert find_when_queue_entered_state(times, np.array(named, dtype=np.float64), STALLED) == since
+def test_start_time_comes_from_the_latest_state_change(named, since) -> None:
+    assert find_state_start(STALLED, np.array(named, dtype=np.float64), *np.ones((2, len(named)))) == since
+
+
+@pytest.mark.parametrize(("consumers", "place"), [([1, 1, 0, 0, 0], 2), ([0, 0, 0, 0, 0], 4)])
+def test_no_consumers_begins_when_the_last_one_left(consumers, place) -> None:
+    """A queue that is polled with `basic.get` never has a consumer."""
+    states = np.array([BEHIND] * 4 + [ConsumerState.STOPPED], dtype=np.float64)
+    assert find_state_start(ConsumerState.STOPPED, states, np.array(consumers), np.full(5, 50)) == (place, False)
 
 
 def make_stalled_broker(minutes_ago: int | dict[str, int], now_ms: int) -> Broker:
@@ -92,61 +89,12 @@ def test_state_of_new_queue_starts_at_its_creation() -> None:
     now_ms = time.time_ns() // 60_000_000_000 * 60_000
     broker = make_broker("shop")
     for minute in range(10, -1, -1):
-        queues = [queue("orders", stalled=False), *([queue("late", stalled=True)] if minute <= 2 else [])]
+        queues = [queue("orders", stalled=False), *([queue("late", stalled=True)] if minute <= 6 else [])]
         append_snapshot(broker, {Kind.QUEUE: queues}, at_ms=now_ms - minute * 60_000, cadence_ms=60_000)
+    detect_problems(broker)
     rights = load_rights(make_user("v", Role.VIEWER))
     known = find_queue(rights, broker.pk, "mine", "late", now_ms)
     assert known is not None
     evidence = build_queue_page(rights, known, dt.UTC, now_ms).standing.evidence
-    assert evidence.startswith(
-        f"Stalled since {dt.datetime.fromtimestamp(now_ms / 1000 - 120, dt.UTC):%H:%M}. Based on 3 polls"
-    )
+    assert evidence.startswith(f"Stalled since {dt.datetime.fromtimestamp(now_ms / 1000 - 360, dt.UTC):%H:%M}.")
     assert "gap" not in evidence
-
-
-@pytest.mark.django_db
-def test_history_is_read_incrementally(monkeypatch: pytest.MonkeyPatch) -> None:
-    now_ms = time.time_ns() // 60_000_000_000 * 60_000
-    broker = make_stalled_broker(4, now_ms)
-    slot = BrokerObject.objects.get(broker=broker, kind=Kind.QUEUE.value).slot
-    first = find_when_queues_entered_states(broker.pk, {slot: float(STALLED)}, now_ms)
-    begins: list[int] = []
-
-    def read_from(*asked: Any, **more: Any) -> SeriesByObject:
-        begins.append(asked[4])
-        return read_metrics_by_object(*asked, **more)
-
-    monkeypatch.setattr(state_start, "read_metrics_by_object", read_from)
-
-    def poll(minute: int, *, stalled: bool) -> None:
-        append_snapshot(
-            broker,
-            {Kind.QUEUE: [queue("orders", stalled=stalled)]},
-            at_ms=now_ms + minute * 60_000,
-            cadence_ms=60_000,
-        )
-
-    poll(1, stalled=True)
-    poll(2, stalled=True)
-    assert find_when_queues_entered_states(broker.pk, {slot: float(STALLED)}, now_ms + 150_000) == first
-    # The queue recovered for a minute between two calls, so the stall starts again after that.
-    poll(3, stalled=False)
-    poll(4, stalled=True)
-    again = find_when_queues_entered_states(broker.pk, {slot: float(STALLED)}, now_ms + 290_000)
-    assert again == {slot: StateStart(now_ms + 240_000, before=False)}
-    assert begins == [now_ms, now_ms + 120_000]
-
-
-@pytest.mark.django_db
-def test_start_time_is_cached_until_the_state_changes() -> None:
-    now_ms = time.time_ns() // 60_000_000_000 * 60_000
-    broker = make_stalled_broker(4, now_ms)
-    slot = BrokerObject.objects.get(broker=broker, kind=Kind.QUEUE.value).slot
-    first = find_when_queues_entered_states(broker.pk, {slot: float(STALLED)}, now_ms)
-    assert first == {slot: StateStart(now_ms - 240_000, before=False)}
-    with CaptureQueriesContext(connection) as asked:
-        assert find_when_queues_entered_states(broker.pk, {slot: float(STALLED)}, now_ms + 90_000) == first
-        # A healthy queue has no problem whose start could be looked up.
-        assert find_when_queues_entered_states(broker.pk, {slot: float(OK)}, now_ms + 95_000) == {}
-    assert not len(asked)
-    assert find_when_queues_entered_states(broker.pk, {slot: float(BEHIND)}, now_ms + 100_000) == {}

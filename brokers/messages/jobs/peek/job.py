@@ -58,7 +58,7 @@ def delete_old_scans() -> None:
     unscanned = FailureGroup.objects.exclude(Exists(ScanGroup.objects.filter(group=OuterRef("pk"))))
     has_history = Exists(GroupEvent.objects.filter(group=OuterRef("pk")))
     # Links to a group keep working for a while after its scan has expired.
-    delete_in_batches(unscanned.filter(~has_history, silenced=False, read_ms__lt=clock.now_ms() - 30 * store.KEPT_MS))
+    delete_in_batches(unscanned.filter(~has_history, silence=None, read_ms__lt=clock.now_ms() - 30 * store.KEPT_MS))
     delete_in_batches(unscanned.filter(read_ms__lt=clock.now_ms() - KEEPS_MS))
     delete_in_batches(Job.objects.filter(kind=SCAN, ended_ms__lt=clock.now_ms() - 7 * store.KEPT_MS))
 

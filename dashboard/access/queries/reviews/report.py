@@ -200,14 +200,13 @@ def build_report(
     ]
     users = {entry.user for entry in entries}
     in_scope = [finding for finding in findings or () if _is_finding_in_review_scope(finding, review.vhost, users)]
-    unaccepted, accepted = split_open_and_accepted_findings(review.broker, in_scope, clock.now())
+    unaccepted, accepted = split_open_and_accepted_findings(review.broker, in_scope)
     risks = [
         ReportRisk(
-            TITLES.get(risk.code, risk.code),
-            *(risk.user, risk.vhost, risk.reason, risk.accepted_by),
-            *(round(at.timestamp() * 1000) for at in (risk.accepted_at, risk.until)),
+            TITLES.get(finding.code, finding.code),
+            *(finding.user, finding.vhost, risk.reason, risk.created_by, risk.created_ms, risk.ends_ms),
         )
-        for risk in accepted
+        for finding, risk in accepted
     ]
     risks += [
         ReportRisk("Unused access kept", one.user, one.vhost, one.comment, one.decided_by, one.decided_ms, None)

@@ -6,6 +6,7 @@ import pika
 import pytest
 
 from brokers.core import clock
+from brokers.findings.expected.models import Silence
 from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
 from brokers.messages.models import FailureGroup
@@ -90,7 +91,7 @@ def test_notes_follow_messages_into_their_new_groups(watched_broker: Broker, vho
         queue="dead",
         key=compute_group(sample.message.properties, sample.message.body).key,
         read_ms=clock.now_ms(),
-        silenced=True,
+        silence=Silence.objects.create(until="undone", created_ms=0),
     )
     unmapped.events.create(kind="note", at_ms=1, text="Ticket 7")
 

@@ -1,0 +1,32 @@
+"""Exports problems as CSV."""
+
+from collections.abc import Iterator, Sequence
+from itertools import batched
+
+from brokers.findings.models import Occurrence
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.registry.slots import BATCH
+from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
+
+_TEXTS = ("key", "broker", "vhost", "kind", "name", "title", "severity", "status", "team", "ending", "acknowledged_by")
+_TIMES = ("started_at", "symptom_started_at", "acknowledged_at", "resolved_at")
+
+
+def iter_csv_chunks(problems: Sequence[Problem]) -> Iterator[bytes]:
+    yield ("\ufeff" + format_csv_line((*_TEXTS, *_TIMES))).encode()
+    for batch in batched(problems, BATCH, strict=False):
+        records = Occurrence.objects.in_bulk([problem.stored.id for problem in batch if problem.stored])
+        lines = (_format_line(one, records.get(one.stored.id if one.stored else 0, Occurrence())) for one in batch)
+        yield "".join(lines).encode()
+
+
+def _format_line(problem: Problem, record: Occurrence) -> str:
+    fault = problem.fault
+    is_over = problem.status is ProblemStatus.RESOLVED
+    place = fault.key, problem.broker.name, fault.vhost, fault.kind, fault.name
+    state = problem.title, problem.severity.value, problem.status.value, problem.team.name if problem.team else ""
+    texts = *place, *state, record.ending if is_over else "", record.acknowledged_by
+    since_ms = problem.alert.began_ms if problem.alert else problem.symptom_ms
+    times = problem.since_ms, since_ms, record.acknowledged_ms, is_over and (record.ended_ms or record.missing_ms)
+    cells = *map(escape_spreadsheet_formula, texts), *(format_iso_timestamp(at) if at else "" for at in times)
+    return format_csv_line(cells)
