@@ -55,6 +55,12 @@ class Threshold:
     def is_only_absence(self) -> bool:
         return self.fires_if_missing and not self.is_above and self.level == 0
 
+    @property
+    def fires_on_idle_objects(self) -> bool:
+        """Whether Warren would fire for objects that the original skips, because they have no series."""
+        is_met_by_zero = self.level < 0 if self.is_above else self.level > 0
+        return is_met_by_zero and self.series.is_only_if_active and not self.fires_if_missing
+
 
 def read_thresholds(node: ast.Expr) -> list[Threshold]:
     """Return the thresholds of which any one fires the alert. Raises NotConvertibleError."""

@@ -1,5 +1,6 @@
 """Maps the metrics of RabbitMQ's Prometheus plugin, kbudde/rabbitmq_exporter and Telegraf to Warren's."""
 
+import re
 from dataclasses import dataclass
 from typing import Final
 
@@ -191,6 +192,13 @@ METRICS: Final = {
         _IN_PARTS,
     ),
 }
+
+# The plugin has these series only for objects with such traffic, a timestamped message or a stream consumer.
+ONLY_IF_ACTIVE: Final = re.compile(
+    r"(channel|exchange|queue_exchange)_messages_\w+_total"
+    r"|queue_messages_(published|delivered|delivered_ack|acked|redelivered)_total"
+    r"|queue_head_message_timestamp|stream_consumer_max_offset_lag"
+)
 
 # The Warren metrics that are computed from two others.
 COMBINATIONS: Final = {

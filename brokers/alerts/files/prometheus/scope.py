@@ -13,6 +13,7 @@ from brokers.alerts.files.prometheus.labels import (
 from brokers.alerts.files.prometheus.promql import NotConvertibleError
 from brokers.alerts.files.prometheus.series import Series
 from brokers.alerts.rules.compiled_rule import is_alertable_metric
+from brokers.core.units.patterns import unescape_glob
 from brokers.metrics.series.metrics import Kind
 
 _NO_STREAMS: Final = "Warren's total excludes streams."
@@ -36,12 +37,24 @@ def convert_scope(threshold: Threshold, broker: str) -> tuple[list[dict[str, Any
     scopes, is_sum = convert_matchers(kind, series.matchers), bool(series.sum_by) and kind is series.kind
     if len(scopes) > 1 and (is_sum or threshold.fires_if_missing):
         raise NotConvertibleError("A sum or absent() can have only one vhost pattern. Write one rule for each vhost.")
+    if threshold.fires_on_idle_objects and kind is not Kind.BROKER:
+        if not (is_sum or _lists_only_names(kind, scopes[0])):
+            raise NotConvertibleError(
+                f"The rule would fire for every idle {kind}: Warren counts 0 where Prometheus has no series. "
+                f"List the {kind}s by name, or compare the sum()."
+            )
+        notes.append(f"Warren also fires for an idle {kind}, for which Prometheus has no series.")
     if threshold.fires_if_missing:
         notes += _describe_absence(kind, broker, has_several_names=bool(scopes[0]["include"]))
     # Without a pattern, Warren would skip streams or dead-letter queues.
     if kind is Kind.QUEUE and series.measure in {"ready", "total", "time_lag"} and not scopes[0]["include"]:
         scopes = [scope | {"object": scope["object"] or "*"} for scope in scopes]
     return [{"kind": kind, "sum": is_sum, **scope} for scope in scopes], notes
+
+
+def _lists_only_names(kind: Kind, scope: dict[str, Any]) -> bool:
+    patterns = scope["include"] or [scope["vhost" if kind is Kind.VHOST else "object"]]
+    return all(map(unescape_glob, patterns))
 
 
 def _choose_kind(series: Series) -> tuple[Kind, list[str]]:

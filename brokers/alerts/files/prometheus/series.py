@@ -16,7 +16,7 @@ from brokers.alerts.files.prometheus.labels import (
     normalize_label,
     read_matchers,
 )
-from brokers.alerts.files.prometheus.metrics import COMBINATIONS, HEAD_TIMESTAMP, METRICS, PER_NODE
+from brokers.alerts.files.prometheus.metrics import COMBINATIONS, HEAD_TIMESTAMP, METRICS, ONLY_IF_ACTIVE, PER_NODE
 from brokers.alerts.files.prometheus.promql import (
     NotConvertibleError,
     evaluate_constant,
@@ -61,6 +61,8 @@ class Series:
     is_target: bool = False
     # A counter's function on a backlog, which Prometheus also counts as rising while it shrinks.
     is_gauge_rate: bool = False
+    # Prometheus has no series for an idle object, for which Warren's value is 0.
+    is_only_if_active: bool = False
     # The value that `or vector(n)` gives a missing series, in the Warren metric's unit.
     default: float | None = None
     notes: tuple[str, ...] = ()
@@ -148,6 +150,7 @@ def read_selector(node: ast.VectorSelector) -> Series:
         read_matchers(node),
         metric.scale,
         shift_s=shift_s,
+        is_only_if_active=bool(ONLY_IF_ACTIVE.fullmatch(short)),
         notes=(metric.note,),
         unsummed_note=metric.unsummed_note,
         unscoped_note="" if has_queues else metric.unscoped_note,
