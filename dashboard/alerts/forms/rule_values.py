@@ -1,5 +1,7 @@
 """Converts stored rules and URL parameters to the values of the rule form."""
 
+import json
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -26,6 +28,13 @@ ROUTING = ("notify_owners", "escalate_to", "mute_recurring")
 USUAL = "_usual"
 # The usual range consists of 10-minute averages, so shorter spikes exceed it all the time.
 DEFAULT_FOR, USUAL_FOR = "5m", "10m"
+_QUOTED = r'"(?:\\["\\t]|[^"\\\n])*"'
+# A value ends with its line, or at the next `name=`. A URL has no spaces, but can have commas.
+_LABEL = re.compile(
+    rf"(?=\S)(?P<name>[^=\n]*)=?[ \t]*(?P<value>{_QUOTED}|\w+://\S*?(?=[,;]?(?:\s|\Z))|.*?)"
+    r"(?:[,;]?\r?$|[,; \t]++(?=\w+ *=))",
+    re.MULTILINE,
+)
 
 
 def clear_dependent_fields(params: QueryDict, changed: str) -> QueryDict:
@@ -108,14 +117,20 @@ def generate_rule_name(draft: Rule, stored: Rule | None) -> str:
 
 
 def format_labels(labels: Mapping[str, str]) -> str:
-    return "\n".join(f"{name}={value}" for name, value in labels.items())
+    """Return one label per line. A value is quoted if it could be read in another way."""
+    return "\n".join(
+        f"{name}={json.dumps(value, ensure_ascii=False) if re.search('[="]', value) else value}"
+        for name, value in labels.items()
+    )
 
 
 def parse_labels(text: str) -> dict[str, str]:
-    """Parse one `name=value` per line. Raises ValueError."""
+    """Parse `name=value` pairs, separated by line breaks, commas or spaces. Raises ValueError."""
     labels: dict[str, str] = {}
-    for line in filter(str.strip, text.split("\n")):
-        name, _, value = (part.strip() for part in line.partition("="))
+    for pair in _LABEL.finditer(text):
+        name, value = pair["name"].strip(), pair["value"].strip()
+        if re.fullmatch(_QUOTED, value):
+            value = json.loads(value, strict=False)
         if not (name and value):
             raise ValueError("Write one label per line, such as service=checkout.")
         if name in labels:

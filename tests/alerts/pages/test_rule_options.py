@@ -11,6 +11,7 @@ from brokers.core.text.formats import format_percent
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
+from dashboard.alerts.forms.rule_values import format_labels, parse_labels
 from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
@@ -51,6 +52,26 @@ def test_only_a_new_rule_for_one_queue_fires_when_it_is_gone(admin):
         assert ("Also fires if" in form.text) == (expected == "fire_if_gone")
         form.press("Save", name=name)
         assert Rule.objects.get(name=name).on_missing == expected
+
+
+@all_cases(
+    ("text", "labels"),
+    [
+        ("team=shop, env=prod", {"team": "shop", "env": "prod"}),
+        ("team=shop,env=prod;tier=1", {"team": "shop", "env": "prod", "tier": "1"}),
+        ("team=web shop env = prod", {"team": "web shop", "env": "prod"}),
+        ('team="shop", env="a, b=c"', {"team": "shop", "env": "a, b=c"}),
+        ("team=shop,\r\nowners=Ada, Leo", {"team": "shop", "owners": "Ada, Leo"}),
+        (
+            "url=https://wiki.example.org/?a=1,b=2, env=prod",
+            {"url": "https://wiki.example.org/?a=1,b=2", "env": "prod"},
+        ),
+        ('says="a" or "b"', {"says": '"a" or "b"'}),
+    ],
+)
+def test_labels_can_share_a_line(text, labels):
+    assert parse_labels(text) == labels
+    assert parse_labels(format_labels(labels)) == labels
 
 
 def test_invalid_options_are_explained(admin):
