@@ -57,6 +57,12 @@ def test_rules_file_tolerates_encodings_and_formatting(saved: bytes) -> None:
     ("text", "detail"),
     [
         ("- name: x\n  measure: time_lagg\n  above: 1", "Did you mean time_lag"),
+        ("{name: x, measure: messages_ready, above: 1}", "Did you mean ready?"),
+        ("{name: x, measure: messages, above: 1}", "Did you mean total?"),
+        ("{name: x, measure: messages_unacknowledged, kind: vhost, above: 1}", "Did you mean unacked?"),
+        ("{name: x, measure: rabbitmq.queue.messages_ready, above: 1}", "Did you mean ready?"),
+        ("{name: x, measure: mem_used, kind: node, above: 1}", "Did you mean memory_used?"),
+        ("{name: x, measure: disk_free, below: 1}", "add `kind: node`"),
         ("- name: x\n  measure: ready", "Set exactly one condition"),
         ("- name: x\n  measure: ready\n  above: many", "above: Enter a number, such as"),
         ("- name: x\n  measure: ready\n  above: yes", "above: Enter a number, not yes, no, true or false."),

@@ -19,6 +19,7 @@ from pydantic import (
 )
 from pydantic_core import core_schema
 
+from brokers.alerts.files.prometheus.metrics import METRICS
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, OnMissing, Rule
 from brokers.alerts.rules.compiled_rule import STALENESS, is_alertable_metric
 from brokers.alerts.rules.document_fields import (
@@ -98,6 +99,12 @@ def can_sum(kind: Kind, name: str) -> bool:
     is_additive = metric is not None and metric.over in {MetricAggregation.SUM, MetricAggregation.OF_SUMS}
     # The sum of a flag counts objects, such as the running nodes.
     return kind is not Kind.BROKER and ((is_additive and can_average(kind, name)) or name == "running")
+
+
+def _translate_metric(kind: Kind, name: str) -> list[str]:
+    """Return Warren's names for a metric of RabbitMQ's management API or Prometheus plugin."""
+    short = name.replace(".", "_").removeprefix("rabbitmq_").removeprefix("detailed_")
+    return [METRICS[one].measure for one in (f"{kind}_{short}", short, f"queue_{short}") if one in METRICS]
 
 
 def _parse_threshold(value: object, info: ValidationInfo) -> object:
@@ -253,7 +260,10 @@ class RuleDocument(BaseModel):
             return ""
         problems = [name for kind, name in PROBLEMS if kind is self.kind]
         names = [*list_metric_names(self.kind), *problems, *([STALENESS] if self.kind is Kind.BROKER else [])]
-        near = difflib.get_close_matches(self.measure, names, 3)
+        near = [name for name in _translate_metric(self.kind, self.measure) if name in names][:1]
+        if not near and (other := next((kind for kind in Kind if is_alertable_metric(kind, self.measure)), None)):
+            return f"Unknown {self.kind} metric {self.measure!r}. For the {other} metric, add `kind: {other}`."
+        near = near or difflib.get_close_matches(self.measure, names, 3)
         hint = f"Did you mean {' or '.join(near)}?" if near else f"Use one of: {', '.join(names)}."
         return f"Unknown {self.kind} metric {self.measure!r}. {hint}"
 
