@@ -7,6 +7,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from brokers.alerts.files import rule_import
+from brokers.alerts.files.import_file import read_import_file
 from brokers.alerts.files.rules_file import RulesFileError, dump_rules, read_rules
 from brokers.alerts.models import Alert, Channel, Rule
 from brokers.alerts.rules.built_in import TEMPLATES
@@ -93,6 +94,24 @@ def test_invalid_rules_file_reports_the_error(text: str, detail: str) -> None:
     with pytest.raises(RulesFileError) as caught:
         read_rules(text.encode())
     assert detail in str(caught.value)
+
+
+@all_cases(
+    ("text", "fields"),
+    [
+        (
+            '{"id": 1, "name": "Orders", "type": "query alert", "query": "x > 1", "tags": [], "options": {}}',
+            "`id`, `type`, `query`",
+        ),
+        ('{"MetricAlarms": [{"AlarmName": "Orders", "Threshold": 1}]}', "`MetricAlarms`"),
+    ],
+)
+def test_another_tools_export_gets_one_sentence(text: str, fields: str) -> None:
+    with pytest.raises(RulesFileError) as caught:
+        read_import_file(text.encode())
+    assert caught.value.problems == (
+        f"This is not a Warren rules file, because it has unknown fields such as {fields}.",
+    )
 
 
 def test_percentages_and_durations_are_parsed() -> None:

@@ -3,10 +3,11 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, Self
+from typing import Any, ClassVar, Final, Protocol, Self
 
 import yaml
 from pydantic import ValidationError
+from pydantic.fields import FieldInfo
 
 from brokers.alerts.models import Rule
 from brokers.alerts.rules.document import RuleDocument, dump_rule_document, rule_to_document
@@ -23,6 +24,7 @@ MOST_RULES: Final = 5_000
 class Document(Protocol):
     """The interface for an item defined in a YAML file, such as an alert rule or a team."""
 
+    __pydantic_fields__: ClassVar[dict[str, FieldInfo]]
     name: str
 
     @classmethod
@@ -83,6 +85,7 @@ def read_documents[D: Document](data: bytes, schema: type[D], noun: str, *, exam
     nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
     if len(nodes) > MOST_RULES:
         raise RulesFileError([f"The file has more than {MOST_RULES:,} {noun}s."])
+    _reject_foreign_file(nodes, schema, noun)
     return _validate_entries(text, nodes, schema, noun, example)
 
 
@@ -109,6 +112,18 @@ def report_yaml_errors(text: str, *, allows_aliases: bool = False) -> Iterator[N
         raise RulesFileError([f"Invalid YAML at {format_line_and_column(text, position)}: {cause}."]) from None
     except RecursionError:
         raise RulesFileError(["The file is nested too deeply."]) from None
+
+
+def _reject_foreign_file(nodes: Sequence[yaml.Node], schema: type[Document], noun: str) -> None:
+    """Report another tool's export in one sentence, instead of field by field."""
+    known = {field.alias or name for name, field in schema.__pydantic_fields__.items()}
+    entries = (node.value for node in nodes if isinstance(node, yaml.MappingNode))
+    keys = dict.fromkeys(key.value.strip() for entry in entries for key, _ in entry if isinstance(key, yaml.ScalarNode))
+    unknown = [key for key in keys if key.lower() not in known]
+    # Most exports have a name and a few other common fields.
+    if len(unknown) > 3 * (len(keys) - len(unknown)):
+        examples = ", ".join(f"`{key:.40}`" for key in unknown[:3])
+        raise RulesFileError([f"This is not a Warren {noun}s file, because it has unknown fields such as {examples}."])
 
 
 def _validate_entries[D: Document](
