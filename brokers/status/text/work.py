@@ -72,7 +72,8 @@ def _describe_pace(work: QueueWork) -> str:
         case WorkPattern.LONG_JOBS if interval:
             return f"a job {'is expected to take' if work.is_interval_set else 'usually takes'} {interval}"
         case _:
-            return "usually consumed within seconds" if work.job_s == 0 else ""
+            # Prompt acks don't show how long messages wait in the queue.
+            return "consumers usually take seconds or less per message" if work.job_s == 0 else ""
 
 
 def _format_interval(work: QueueWork) -> str:

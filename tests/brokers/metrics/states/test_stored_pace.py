@@ -39,6 +39,21 @@ def test_only_states_that_are_no_longer_tentative_are_warnings() -> None:
     }
 
 
+def test_prompt_acks_are_not_described_as_a_short_wait() -> None:
+    broker = make_broker()
+    slots.assign_object_ids(broker, Kind.QUEUE, [ObjectName("/", "orders")], 1)
+    slots.save_object_details_and_deletions(broker, Kind.QUEUE, {0: b'{"type":"classic"}'}, {})
+    directory = ObjectIndex(broker.id)
+    directory.refresh()
+    falls_behind = Workload(rate=10, job_s=0.5, workers=lambda second: second < 200)
+    for second, metrics in list(enumerate(simulate_metrics(falls_behind, 400)))[::5]:
+        columns = {name: np.array([float(value)]) for name, value in metrics.items()}
+        raw = Snapshot(START_MS + 1000 * second, {Kind.QUEUE: Table(np.zeros(1, dtype=np.uint32), columns)})
+        save_snapshot(broker.id, derived_columns.add_derived_columns(broker.id, raw, directory), 5_000)
+    text = describe_missed_pace(get_latest_snapshot(broker.id), 0)
+    assert text.startswith("Consumers usually take seconds or less per message; last consumed 3 min")
+
+
 @pytest.mark.slow
 def test_hourly_batch_is_remembered_after_warren_was_down() -> None:
     broker = make_broker()
