@@ -1,7 +1,9 @@
 """The matches that a form shows while the user types a selection."""
 
 import html
+import re
 from typing import Any
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from django.utils.html import strip_tags
@@ -64,3 +66,21 @@ def test_hidden_objects_look_like_missing_ones(shop: Broker) -> None:
     for field, hidden in {"include": "orders.secret", "vhost": "theirs", "broker": "other"}.items():
         assert read_matches(olga, **{field: hidden}).replace(hidden, "nope") == read_matches(olga, **{field: "nope"})
     assert "case-sensitive" not in read_matches(olga, include="Orders.secret")
+
+
+def test_silence_preview_has_no_matches_if_saving_would_be_refused(shop: Broker) -> None:
+    root = make_user("root", Role.ADMINISTRATOR)
+    olga = make_user("olga", (Role.OPERATOR, shop, "mine"), (Role.VIEWER, shop, "theirs"))
+    url = html.unescape(re.search(r'hx-get="(/matches[^"]+)', signed_in(root).get("/alerts/silence").text)[1])
+    for user, broker, vhost, text in (
+        (root, "", "", "Matches 10 objects"),
+        (root, "", "mine", "Select a broker to silence a vhost."),
+        (root, shop.pk, "mine", "Matches 8 objects"),
+        (olga, shop.pk, "", "Enter a vhost in which you have the operator role."),
+        (olga, shop.pk, "theirs", "Enter a vhost in which you have the operator role."),
+        (olga, shop.pk, "mine", "Matches 8 objects"),
+    ):
+        scope = {"broker": broker, "vhost": vhost}
+        assert read_matches(user, **dict(parse_qsl(urlsplit(url).query)), **scope).startswith(text)
+        saved = signed_in(user).post("/alerts/silence", {**scope, "minutes": "60", "reason": "upgrade"})
+        assert (saved.status_code == 302) == text.startswith("Matches")

@@ -26,6 +26,8 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Rights, Role
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
 
+VHOST_NEEDS_BROKER = "Select a broker to silence a vhost."
+
 
 def acknowledge_alert(actor: Actor, alert: Alert, comment: str = "") -> bool:
     """Acknowledge an alert's problem up to the alert's severity. Return False if the alert has ended."""
@@ -85,7 +87,7 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
     ):
         problems["rule_id"] = "There is no such rule."
     if document.vhost and broker is None:
-        problems["vhost"] = "Select a broker to silence a vhost."
+        problems["vhost"] = VHOST_NEEDS_BROKER
     if broker is not None and document.vhost:
         require_vhost_access(actor.rights, broker, document.vhost)
         unknown = get_error_if_vhost_is_unknown(actor.rights, broker, document.vhost)

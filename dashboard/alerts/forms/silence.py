@@ -14,6 +14,15 @@ from dashboard.common.queues.selection_form import SelectionForm
 from dashboard.core.forms import fields
 from dashboard.core.ids import parse_id
 
+_NO_ROLE = "Enter a vhost in which you have the operator role."
+
+
+def explain_refused_scope(rights: Rights, broker_id: int | None, vhost: str) -> str:
+    """Return why the user can't create a silence for a broker and vhost, or "". None and "" mean all."""
+    if vhost and broker_id is None:
+        return acting.VHOST_NEEDS_BROKER
+    return "" if rights.has_role(Role.OPERATOR, broker_id, vhost or None) else _NO_ROLE
+
 
 class SilenceForm(SilencePeriodForm, SelectionForm):
     """The form for silencing alerts by vhost and object name. If either is blank, it matches everything."""
@@ -46,7 +55,7 @@ class SilenceForm(SilencePeriodForm, SelectionForm):
         data = self.cleaned_data
         broker_id = parse_id(data["broker"]) if data["broker"] else None
         if broker_id is not None and not data["vhost"] and not self.rights.has_role(Role.OPERATOR, broker_id):
-            self.add_error("vhost", "Enter a vhost in which you have the operator role.")
+            self.add_error("vhost", _NO_ROLE)
         if not self.errors:
             is_custom = self.weekly is None and not data["minutes"].isdigit()
             self.document = acting.SilenceDocument(

@@ -10,6 +10,7 @@ from brokers.core.units.patterns import MAX_PATTERN_LENGTH, escape_glob
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.pattern_check import ANY_KIND
 from dashboard.accounts.rights import get_request_rights
+from dashboard.alerts.forms.silence import explain_refused_scope
 from dashboard.common.queues.selection_form import SelectionForm, summarize_matches
 from dashboard.common.queues.visible_patterns import build_pattern_check
 from dashboard.core.forms import fields
@@ -25,6 +26,7 @@ class MatchesForm(SelectionForm):
     vhost = fields.Name(max_length=MAX_PATTERN_LENGTH)
     exact_vhost = fields.Checkbox()
     dead_letters = fields.Checkbox()
+    for_silence = fields.Checkbox()
 
 
 @require_safe
@@ -37,6 +39,8 @@ def list_matches(request: HttpRequest) -> HttpResponse:
     if kind == ANY_KIND and selection.is_queues_only:
         kind = Kind.QUEUE.value
     broker_id = (parse_id(data["broker"]) or 0) if data["by_id"] and data["broker"] else None
+    if data["for_silence"] and (refusal := explain_refused_scope(rights, broker_id, data["vhost"])):
+        return render(request, "common/queues/matches.html", {"warning": refusal})
     vhost = escape_glob(data["vhost"]) if data["exact_vhost"] else data["vhost"]
     place = kind, "" if data["by_id"] else data["broker"], "" if kind == Kind.NODE else vhost
     check = build_pattern_check(rights, broker_id)
