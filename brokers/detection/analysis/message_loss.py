@@ -9,10 +9,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.arrays import maximum
+from brokers.messages.models import RefusedPublishes
+from brokers.messages.sending.publishing.refusal_log import SAVE_EVERY_MS
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.reduced_snapshots import TOTAL
+from brokers.registry.slots import KnownObject
 from brokers.status.details import get_queue_traits
 from brokers.status.queue_capacity import LengthLimit
 
@@ -76,6 +79,35 @@ def _compute_length_limit_tolerance(limit: LengthLimit) -> float:
     return min(max(limit.messages * slack, _LEAST_SLACK), limit.messages / 2)
 
 
+class _OwnRefusals:
+    """Warren's own publishes that full queues refused. They aren't lost, because Warren reported each of them."""
+
+    def __init__(self, snapshot: LatestSnapshot, rows: Rows) -> None:
+        queues = [snapshot.table(Kind.QUEUE).objects[row] for row in rows.tolist()]
+        refusing = {(one.vhost, one.name): place for place, one in enumerate(queues) if _refuses_when_full(one)}
+        stored = RefusedPublishes.objects.filter(broker_id=snapshot.broker_id)
+        records = stored.values_list("vhost", "queue", "at_ms", "count") if refusing else ()
+        own = [(refusing[vhost, name], *rest) for vhost, name, *rest in records if (vhost, name) in refusing]
+        self._places, self._times_ms, self._counts = np.array(own, np.int64).reshape(-1, 3).T
+        self._size = len(rows)
+        interval_s = snapshot.table(Kind.BROKER).get_value(0, "statistics_interval") if own else np.nan
+        self._delay_ms = 2 * np.fmax(1000 * interval_s, _BEAT_MS)
+
+    def count_since(self, readings_ms: NDArray[np.number]) -> Floats:
+        """Return how many refusals each queue's counter may have gained since a reading, which can be out of date."""
+        is_later = self._times_ms > readings_ms[self._places] - self._delay_ms
+        return np.bincount(self._places, self._counts * is_later, self._size).astype(np.float64)
+
+    def find_incomplete(self, reading_ms: float) -> Rows:
+        """Return the queues whose counters may include refusals that Warren hasn't stored yet."""
+        return self._places[abs(self._times_ms - reading_ms) <= 2 * SAVE_EVERY_MS]
+
+
+def _refuses_when_full(queue: KnownObject) -> bool:
+    limit = get_queue_traits(queue).loses_above
+    return limit is not None and limit.refuses
+
+
 def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Floats) -> Floats:
     """Estimate how many messages per second each queue has lost since it became full (NaN if unknown)."""
     table = snapshot.table(Kind.QUEUE)
@@ -83,7 +115,10 @@ def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Fl
     # Use at least two readings, however old, because nothing newer shows that the loss has ended.
     late = [snapshot for snapshot in counted if snapshot.at_ms >= counted[-1].at_ms - _ENOUGH_MS]
     snapshots = late if len(late) > 1 else counted[-2:]
-    by_rate = _estimate_loss_from_rates(snapshot, table, rows)
+    refusals = _OwnRefusals(snapshot, rows)
+    # A rate is averaged over an unknown time, so Warren's own publishes can't be subtracted from it.
+    has_refusals = refusals.count_since(np.full(len(rows), snapshot.at_ms - _ENOUGH_MS)) > 0
+    by_rate = np.where(has_refusals, np.nan, _estimate_loss_from_rates(snapshot, table, rows))
     if len(snapshots) < 2:
         return by_rate
     slots = table.slots[rows]
@@ -111,7 +146,8 @@ def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Fl
         growth = depth[:, -1] - depth[each, start]
         # Messages that still fit were not lost.
         kept = maximum(growth, 0.0)
-        missing = came - went - kept
+        missing = came - went - kept - refusals.count_since(times[start])
+        missing[refusals.find_incomplete(times[-1])] = np.nan
         # Ignore differences that the counters' update cycles could cause in steady traffic.
         sure = np.where(went > 0, (came + went) / 2 * _BEAT_MS / span_ms, 0.0)
         is_losing = (went >= 0) & (missing > sure)

@@ -24,6 +24,7 @@ from brokers.messages.models.protocols import (
     describe_protocol_question,
     load_queue_protocol,
 )
+from brokers.messages.models.refusals import RefusedPublishes
 # isort: on
 
 __all__ = [
@@ -47,6 +48,7 @@ __all__ = [
     "QueueHold",
     "QueueProtocol",
     "Reason",
+    "RefusedPublishes",
     "RepeatFailure",
     "Scan",
     "ScanBaseline",

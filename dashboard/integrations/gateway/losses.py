@@ -59,7 +59,7 @@ def _find_losses(counter: QueueCounter, request: WriteRequest) -> tuple[Loss, ..
     names = request.names
     if request.action == "messages.publish":
         arrivals = Arrivals(counter, names["vhost"], to_amqp_exchange_name(names["name"]))
-        arrivals.add(_parse_message(request.body))
+        arrivals.add(parse_published_message(request.body))
     elif request.action == "messages.get" and request.body.get("ackmode") == "reject_requeue_false":
         arrivals = Arrivals(counter, names["vhost"], DEFAULT_EXCHANGE)
         arrivals.add_rejected(names["name"], request.body["count"])
@@ -82,7 +82,7 @@ def _list_steps(counter: QueueCounter, request: WriteRequest) -> Iterator[Step]:
             yield Step("connection.close", {"vhost": connection["vhost"], "name": connection["name"]})
 
 
-def _parse_message(body: Mapping[str, Any]) -> RawMessage:
+def parse_published_message(body: Mapping[str, Any]) -> RawMessage:
     """Return what decides a message's route and size. RabbitMQ validates the rest."""
     key = str(body.get("routing_key", "")).encode()
     payload = str(body.get("payload", "")).encode()

@@ -3,6 +3,7 @@
 import codecs
 import re
 from collections.abc import Mapping
+from contextlib import closing
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from io import BytesIO
@@ -17,12 +18,14 @@ from django.http.multipartparser import MultiPartParserError
 from brokers.core.text_encoding import FileError, decode_text, parse_json
 from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER, ContentReader
 from brokers.messages.reading.queue_lock import QueueBusyError
+from brokers.messages.sending.publishing.refusal_log import RefusalLog
 from brokers.rabbitmq.definitions.users import keep_password, omits_password
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.urls import build_api_url
 from brokers.rabbitmq.operations.calls import OperationCalls, OutcomeUnknownError, may_have_reached_broker
+from brokers.rabbitmq.routing.simulation import to_amqp_exchange_name
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
@@ -31,7 +34,7 @@ from dashboard.integrations.gateway.broker_reads import SHARED, check_credential
 from dashboard.integrations.gateway.consuming import REVEAL_HEADER, consume_messages
 from dashboard.integrations.gateway.direct_connections import replace_node_name_with_alias
 from dashboard.integrations.gateway.imports import keep_omitted_passwords, refuse_invalid_arguments
-from dashboard.integrations.gateway.losses import WriteRequest, refuse_side_effect_losses
+from dashboard.integrations.gateway.losses import WriteRequest, parse_published_message, refuse_side_effect_losses
 from dashboard.integrations.gateway.messages import serialize_messages, serialize_peeked_messages
 from dashboard.integrations.gateway.own_users import refuse_if_warren_would_be_locked_out
 from dashboard.integrations.gateway.responses import LIMITS, build_json_response, convert_to_django_response
@@ -44,6 +47,8 @@ _UNLIMITED: Final = 999_999_999
 _NUMBER: Final = re.compile(r"[+-]?\d+(\.\d+)?(e[+-]\d+)?")
 _REQUEUES: Final = frozenset({"ack_requeue_true", "reject_requeue_true"})
 _CONSUMES: Final = frozenset({"ack_requeue_false", "reject_requeue_false"})
+# RabbitMQ's error for a publish that a queue refused.
+_NACKED: Final = b"Check queue limits"
 _HOW_TO_UPLOAD = "Upload the definitions in the form field `file`: curl -F file=@definitions.json"
 
 
@@ -85,6 +90,7 @@ class WriteHandler:
             imported = _list_imported_vhosts(fields) if route.action == "definitions.import" and not vhost else set()
             missing = imported - self._fetch_vhost_names() if imported else set()
             answer = self._send_to_broker(segments, body if sent is fields else msgspec.json.encode(sent))
+            self._record_refused_publish(route, names, fields, answer)
             if route.action == "vhost.set" and answer.status == HTTPStatus.CREATED:
                 created.append(vhost)
             elif answer.status < HTTPStatus.MULTIPLE_CHOICES:
@@ -100,6 +106,15 @@ class WriteHandler:
         finally:
             SHARED.invalidate()
         return convert_to_django_response(answer)
+
+    def _record_refused_publish(
+        self, route: Route, names: Mapping[str, str], body: Mapping[str, Any], answer: BrokerResponse
+    ) -> None:
+        if route.action != "messages.publish" or _NACKED not in answer.body:
+            return
+        message = parse_published_message(body)
+        with closing(RefusalLog(self.broker, names["vhost"])) as nacked:
+            nacked.add_message(to_amqp_exchange_name(names["name"]), message.routing_key, message.properties)
 
     def _prepare_body(self, action: str, names: Mapping[str, str], body: dict[str, Any]) -> dict[str, Any]:
         """Check an import, and add the passwords that RabbitMQ would erase because the request omits them."""

@@ -16,7 +16,7 @@ from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import edit_state
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.reading.queues.facts import get_api_as_management_user
-from brokers.messages.sending.batch import MessageSource, Preparer, SpaceLimit
+from brokers.messages.sending.batch import MessageSource, Preparer, ReplayMessage, SpaceLimit
 from brokers.messages.sending.loop.batch_publisher import BatchPublisher
 from brokers.messages.sending.loop.intake import MessageIntake, ReplayLimits
 from brokers.messages.sending.loop.mover import MessageMover
@@ -28,6 +28,7 @@ from brokers.messages.sending.preparing.preparation import build_message_prepare
 from brokers.messages.sending.preparing.risks import RiskCheck
 from brokers.messages.sending.preparing.routes import Routes
 from brokers.messages.sending.preparing.selection_filter import PreviousReplayKeys, ReplayFilter
+from brokers.messages.sending.publishing.refusal_log import RefusalLog
 from brokers.messages.sending.routing.exchanges import TargetExchanges
 from brokers.messages.sending.routing.origin import load_source_finder
 from brokers.messages.sending.undo.writer import UndoWriter
@@ -122,7 +123,15 @@ class ReplayAttempt(ABC):
         gate = TargetAvailabilityGuard(self._routes, inspector, self._build_pacer())
         risks = RiskCheck(self.spec, self.source, self.target, self._routes.topology)
 
+        nacked = RefusalLog(self.target, self.target_vhost)
+
+        def judge_nack(message: ReplayMessage) -> MessageOutcome:
+            nacked.add(queue.name for queue in self._routes.get_route(message.outgoing).queues)
+            nacked.save()
+            return gate.classify_nack(message)
+
         def save_counts() -> None:
+            nacked.save()
             running.save_progress(counts=self._build_job_counts(mover, total + extra))
             with edit_state(running) as state:
                 state.stall_reason = gate.waits_for or self._throttle.waits_for
@@ -141,7 +150,7 @@ class ReplayAttempt(ABC):
             MessageIntake(
                 running.job.pk, source, preparer, message_filter, keys, departed, limits, exchanges, publisher, risks
             ),
-            BatchPublisher(publisher, gate.classify_nack),
+            BatchPublisher(publisher, judge_nack),
             gate,
             connections[0],
             self._throttle,
@@ -155,6 +164,7 @@ class ReplayAttempt(ABC):
             mover.run()
         finally:
             self.monitor.end_pass()
+            nacked.close()
             if mover.counts[MessageOutcome.DOUBT] > doubts_before:
                 cause = _diagnose_missing_confirm(gate, publisher)
                 running.save_progress(

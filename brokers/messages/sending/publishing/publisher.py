@@ -4,12 +4,14 @@ A confirm alone doesn't prove delivery, because RabbitMQ returns an unroutable m
 """
 
 from collections.abc import Iterable, Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.core import clock
 from brokers.messages.reading.queues.facts import fetch_broker_version, fetch_management_user_tags
 from brokers.messages.sending.publishing.property_checks import PublishRules, check_message
+from brokers.messages.sending.publishing.refusal_log import RefusalLog
 from brokers.messages.sending.routing.exchanges import TargetExchanges
 from brokers.rabbitmq.amqp.channel import ReturnedMessage
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -78,9 +80,9 @@ def publish_messages(
     """
     address = get_amqp_address(broker, vhost)
     rules = fetch_publish_rules(broker, address.username)
-    with connect(address, "Warren: publish") as connection:
+    with connect(address, "Warren: publish") as connection, closing(RefusalLog(broker, vhost)) as nacked:
         _require_exchange(connection, broker, vhost, exchange)
-        publisher = _Publisher(connection, exchange.encode(), None if key is None else key.encode(), rules)
+        publisher = _Publisher(connection, exchange.encode(), None if key is None else key.encode(), rules, nacked)
         yield from publisher.run(messages)
 
 
@@ -108,10 +110,13 @@ def fetch_publish_rules(broker: Broker, username: str) -> PublishRules:
 
 
 class _Publisher:
-    def __init__(self, connection: Connection, exchange: bytes, key: bytes | None, rules: PublishRules) -> None:
+    def __init__(
+        self, connection: Connection, exchange: bytes, key: bytes | None, rules: PublishRules, nacked: RefusalLog
+    ) -> None:
         self._connection = connection
         self._exchange, self._key = exchange, key
         self._rules = rules
+        self._nacked = nacked
         self._refusals = RefusalTracker()
         self._channel = Publisher(self._connection)
         self._window, self._alone = 1, _ALONE
@@ -178,6 +183,7 @@ class _Publisher:
             confirm = channel.confirms.popleft()
             for tag in confirm.get_settled_tags(self._in_flight):
                 self._handle_confirm(tag, ok=confirm.ok)
+        self._nacked.save()
         if channel.error is not None:
             self._recover_from_channel_error(channel.error)
 
@@ -208,6 +214,7 @@ class _Publisher:
             self._window = min(_WINDOW, self._window * 2)
         if not ok:
             sent.fate, sent.reason = PublishStatus.REFUSED, "A target queue is full or unavailable."
+            self._nacked.add_message(self._exchange.decode(), sent.key, sent.properties)
         self._unreported[sent.number] = PublishOutcome(sent.number, sent.fate, sent.reason)
 
     def _recover_from_channel_error(self, error: BrokerError) -> None:
