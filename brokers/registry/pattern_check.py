@@ -12,7 +12,6 @@ from brokers.registry.slots import KnownObject
 # In place of a kind: queues, exchanges and nodes.
 ANY_KIND = "object"
 _MAX_WARNINGS = 3
-_WHOLE_NAMES = "A pattern must match a whole name, and spaces don't separate patterns."
 # The stored details of one vhost's objects, by name.
 _Details = dict[str, bytes]
 
@@ -110,8 +109,10 @@ def _iter_warnings(kind: str, place: str, selection: NameSelection, vhosts: list
     for pattern in selection.exclude if included else ():
         if not any(filter_names(pattern, included)):
             advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, included)
-            if not advice and (" " in pattern or any(filter_names(f"*{pattern}*", included))):
-                advice = _WHOLE_NAMES
+            if not advice and " " in pattern:
+                advice = "Spaces don't separate names. Use commas in a form, or a list in a file or the API."
+            if not advice and any(filter_names(f"*{pattern}*", included)):
+                advice = "A pattern must match a whole name."
             yield f'"{pattern}" excludes no selected {kind}{place}. {advice}'.rstrip()
 
 

@@ -2,18 +2,20 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache, partial
 from typing import Any
 from urllib.parse import parse_qs
 
 from brokers.alerts.files.rules_file import FileDifference, compare_documents, dump_documents, read_documents
 from brokers.core.units.durations import LONGEST_S, format_rule_duration
-from brokers.core.units.patterns import explain_pattern_mistake
+from brokers.core.units.patterns import escape_glob
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking, parse_chart_url
 from dashboard.charts.plots.limits import parse_limits
 from dashboard.charts.queries.chart_series import resolve_requested_series
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.common.queues.visible_patterns import build_pattern_check
 from dashboard.dashboards.document import IDENTITY, DashboardDocument, PanelDocument
 from dashboard.dashboards.models import Dashboard, Panel, ProblemFilter
 from dashboard.dashboards.queries import Viewer
@@ -192,10 +194,12 @@ def _find_id(noun: str, name: str | None, names: Mapping[int, str]) -> int | Non
 def _find_warnings(viewer: Viewer, panels: Mapping[str, list[Panel]]) -> Iterator[str]:
     """Report likely typos. They aren't errors, because a dashboard may be applied before its queues are declared."""
     brokers = {broker.id: broker for broker in list_broker_states(viewer.rights, viewer.now_ms)}
+    get_check = cache(partial(build_pattern_check, viewer.rights))
     for name, own in panels.items():
         sources = [source for panel in own for source in panel.chart.sources]
         yield from (f"{name}: {text}" for text in resolve_requested_series(viewer.rights, brokers, sources, {})[1])
-        selections = [top.selection for panel in own for top in panel.chart.tops]
-        for pattern in sorted({pattern for one in selections for pattern in (*one.include, *one.exclude)}):
-            if advice := explain_pattern_mistake(pattern):
-                yield f"{name}: “{pattern}”: {advice}"
+        for top in dict.fromkeys(top for panel in own for top in panel.chart.tops):
+            if top.kind is not Kind.BROKER and not top.selection.is_everything:
+                check = get_check(top.broker_id)
+                if warning := check.find_warning(top.kind, "", escape_glob(top.vhost or ""), top.selection):
+                    yield f"{name}: {warning}"

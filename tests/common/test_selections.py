@@ -178,3 +178,26 @@ def test_queue_list_shows_nothing_if_an_exclusion_would_be_cut_off(shop, root):
     assert "at most 2,000 characters" in page.text
     assert not len(page.context["list"].selection.ordered)
     assert make_api_client(root).call("GET", f"{url}?exclude={exclude}").status_code == 422
+
+
+@pytest.mark.parametrize("exclude", ["pay mail", "maill"])
+def test_exclusion_that_excludes_nothing_is_reported_wherever_it_is_saved(shop, root, exclude):
+    client, api, warning = signed_in(root), make_api_client(root), f'"{exclude}" excludes no selected queue'
+    rule = {"name": "Deep", "measure": "ready", "above": 1, "exclude": [exclude]}
+    silence = {"reason": "Deploy", "ends": str(clock.now_ms() // 1000 + 3600), "exclude": [exclude]}
+    dashboard = {"name": "Pay", "panels": [{"series": [{"top": 5, "metric": "ready", "exclude": [exclude]}]}]}
+    for path, body in (
+        ("/alerts/rules", rule),
+        ("/alerts/rule-file/apply?dry_run=true", [rule]),
+        ("/alerts/silences", silence),
+        ("/teams", {"name": "Pay", "queues": [{"vhost": "mine", "exclude": [exclude]}]}),
+        ("/automatic-scans/rules", {"broker_id": shop.pk, "exclude": [exclude]}),
+        ("/dashboard-file/apply?dry_run=true", [dashboard]),
+    ):
+        saved = api.call("POST", path, body).json()
+        assert warning in str(saved.get("warnings") or saved.get("warning")), saved
+    form = Page.open(client, "/alerts/rules/new", measure="ready", exclude=exclude)
+    assert form.text.count(warning) == 1
+    assert form.text.index(warning) < form.text.index("For at least")
+    assert warning in form.press("Save", name="Typed").text
+    assert warning in Page.open(client, "/alerts/silence").press("Silence", reason="Deploy", exclude=exclude).text

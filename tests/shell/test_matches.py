@@ -48,8 +48,9 @@ def test_matches_are_counted_and_each_pattern_is_checked(shop: Broker) -> None:
 
 def test_exclusion_that_excludes_nothing_gets_a_warning(shop: Broker) -> None:
     root = make_user("root", Role.ADMINISTRATOR)
-    for pattern in ("dlq", ".dlq", "*.dlq *.test"):
+    for pattern in ("dlq", ".dlq"):
         assert f'"{pattern}" excludes no selected queue. A pattern must match' in read_matches(root, exclude=pattern)
+    assert "Spaces don't separate names. Use commas" in read_matches(root, exclude="*.dlq *.test")
     assert "excludes no selected queue. Patterns are case-sensitive." in read_matches(root, exclude="*.DLQ")
     assert read_matches(root, include="orders.?", exclude="*.dlq").endswith("excludes no selected queue.")
     assert "excludes no" not in read_matches(root, include="typo", exclude="*.dlq")

@@ -38,7 +38,7 @@ def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) ->
     """Return a rule's warnings. Show them only to a user who may view the rule."""
     check = check or PatternCheck()
     warnings = (
-        check.find_warning(rule.kind, rule.broker, rule.vhost, rule.selection, "rule"),
+        find_pattern_warning(rule, check),
         _find_queue_warning(rule, check),
         find_threshold_warning(rule),
         *rule.decimal_warnings,
@@ -46,6 +46,10 @@ def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) ->
         _find_name_warning(rule),
     )
     return [warning for warning in warnings if warning]
+
+
+def find_pattern_warning(rule: RuleDocument, check: PatternCheck) -> str:
+    return check.find_warning(rule.kind, rule.broker, rule.vhost, rule.selection, "rule")
 
 
 def _find_queue_warning(rule: RuleDocument, check: PatternCheck) -> str:

@@ -19,12 +19,14 @@ from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
+from brokers.registry.pattern_check import ANY_KIND
 from brokers.registry.selection import EVERYTHING, NameSelection
 from dashboard.accounts import members
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Rights, Role
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
+from dashboard.common.queues.visible_patterns import build_pattern_check
 
 VHOST_NEEDS_BROKER = "Select a broker to silence a vhost."
 
@@ -115,6 +117,16 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
             vhost=document.vhost,
             selection=document.selection,
         )
+
+
+def list_silence_warnings(rights: Rights, document: SilenceDocument) -> list[str]:
+    """Return a warning if one of a silence's names or exclusions matches nothing."""
+    if document.selection.is_everything:
+        return []
+    kind = "queue" if document.selection.is_queues_only else ANY_KIND
+    check = build_pattern_check(rights, document.broker_id)
+    warning = check.find_warning(kind, "", escape_glob(document.vhost), document.selection)
+    return [warning] if warning else []
 
 
 def describe_period(ends_ms: int | None, weekly: WeeklyHours | None) -> dict[str, object]:

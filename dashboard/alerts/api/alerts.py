@@ -19,6 +19,7 @@ from dashboard.alerts.api.schemas import (
     AlertItem,
     AlertsQuery,
     NewSilence,
+    SavedSilence,
     SilenceItem,
     serialize_alert,
     serialize_silence,
@@ -78,8 +79,8 @@ def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
     return build_page(request, query, [serialize_silence(one) for one in silences[query.page_slice]], len(silences))
 
 
-@router.post("/alerts/silences", operation_id="add_silence", response={201: SilenceItem}, summary="Silence alerts")
-def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) -> Status[SilenceItem]:
+@router.post("/alerts/silences", operation_id="add_silence", response={201: SavedSilence}, summary="Silence alerts")
+def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) -> Status[SavedSilence]:
     """Create a silence, which suppresses notifications for matching alerts.
 
     When the silence ends, notifications are sent for any alerts that are still firing. Requires the operator role on
@@ -100,7 +101,8 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
     except SilenceError as error:
         raise ProblemError(422, errors=error.problems) from error
     response.headers["Location"] = f"{API_ROOT}/alerts/silences/{silence.pk}"
-    return Status(HTTPStatus.CREATED, serialize_silence(silence))
+    warnings = acting.list_silence_warnings(get_api_rights(request), document)
+    return Status(HTTPStatus.CREATED, SavedSilence(**dict(serialize_silence(silence)), warnings=warnings))
 
 
 @router.delete(

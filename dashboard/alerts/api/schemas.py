@@ -120,6 +120,12 @@ class SilenceItem(Schema):
     names: list[str] | None = Field(description="If set, only objects with these exact names match.")
 
 
+class SavedSilence(SilenceItem):
+    """A silence that was just created."""
+
+    warnings: list[str] = Field(description="Patterns that match nothing.")
+
+
 class NewSilence(StrictSchema):
     """A silence to create. With `work_queues_only`, or with `exclude` but no names, it covers only queues."""
 

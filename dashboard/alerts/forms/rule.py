@@ -1,5 +1,6 @@
 """The form for an alert rule. Thresholds are entered in the metric's display unit or with a unit."""
 
+from functools import cached_property
 from typing import Any
 
 import pydantic
@@ -20,7 +21,7 @@ from brokers.alerts.rules.document import (
     get_metric_unit,
     rule_to_document,
 )
-from brokers.alerts.rules.warnings import find_threshold_warning, list_rule_warnings
+from brokers.alerts.rules.warnings import find_pattern_warning, find_threshold_warning, list_rule_warnings
 from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import describe_rule_scope
 from brokers.core.severity import ALERT_SEVERITIES, Severity
@@ -29,6 +30,7 @@ from brokers.core.units.quantities import parse_quantity
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.usual_range.read import has_usual_range
 from brokers.notifications.routing.recurring import can_mute_as_recurring
+from brokers.registry.pattern_check import PatternCheck
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import IN_VHOSTS, RuleAccess
 from dashboard.alerts.forms.rule_values import (
@@ -185,11 +187,20 @@ class RuleForm(SelectionForm):
             or (self.can_recur and not self["mute_recurring"].value())
         )
 
+    @cached_property
+    def _patterns(self) -> PatternCheck:
+        return PatternCheck()
+
+    @cached_property
+    def pattern_warning(self) -> str:
+        """The one of `list_warnings` that belongs beside the selection."""
+        return find_pattern_warning(self.document, self._patterns) if self.document else ""
+
     def list_warnings(self) -> list[str]:
         """Return the rule's warnings, and those about the form's defaults and numbers that may have another unit."""
         if self.document is None or self.rule is None:
             return []
-        warnings = list_rule_warnings(self.document)
+        warnings = list_rule_warnings(self.document, self._patterns)
         if self.rule.is_only_for_missing and not self["on_missing"].value():
             warnings.append(
                 f"This rule fires only if the queue is gone, because {self.measure} is never below 0. "

@@ -10,9 +10,11 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.alerts.rules.document_fields import Exclude, Include
+from brokers.core.units.patterns import escape_glob
 from brokers.messages.follow.safety import DELIVERY_COUNT_RISK
 from brokers.messages.followed.models import AutoScanRule
 from brokers.registry.models import Broker
+from brokers.registry.pattern_check import PatternCheck
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import ActionRefusedError, Actor
@@ -123,7 +125,10 @@ class SavedAutoScanRule(Schema):
     exclude: Exclude
     raise_delivery_counts: bool
     mode: _Mode
-    warning: str | None = Field(None, description=f"{_QUESTION} Only set when the rule is saved.")
+    warning: str | None = Field(
+        None,
+        description=f"{_QUESTION} Also reports an exclusion that matches nothing. Only set when the rule is saved.",
+    )
 
 
 class AutoScannedQueue(Schema):
@@ -178,6 +183,9 @@ def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[SavedAutoSca
     saved = _serialize_rule(rule)
     if saved.mode == "collect":
         saved.warning = next((one.protocol_question for one in change.checked if one.protocol_question), None)
+    if body.exclude:
+        unmatched = PatternCheck().find_warning("queue", escape_glob(broker.name), rule.vhost, rule.selection, "rule")
+        saved.warning = " ".join(filter(None, (saved.warning, unmatched))) or None
     return Status(HTTPStatus.CREATED, saved)
 
 

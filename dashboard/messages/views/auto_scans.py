@@ -211,7 +211,9 @@ def _report_verdicts(request: HttpRequest, rule: AutoScanRule, checked: list[Que
         why = " ".join(obstacles.pop()) if len(obstacles) == 1 else "The settings page lists the reasons."
         messages.warning(request, f"Saved, but Warren can’t follow {_name_queues(list(blocked))}. {why}")
     patterns = escape_glob(rule.broker.name), rule.vhost, rule.selection
-    if not checked and (warning := PatternCheck().find_warning("queue", *patterns, entry="rule")):
+    if (rule.selection.exclude or not checked) and (
+        warning := PatternCheck().find_warning("queue", *patterns, entry="rule")
+    ):
         messages.warning(request, warning)
 
 

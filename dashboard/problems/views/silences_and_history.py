@@ -62,6 +62,8 @@ def create_silence(request: HttpRequest) -> HttpResponse:
     form = SilenceForm(get_request_rights(request), request.POST if request.method == "POST" else None)
     form.initial = {name: request.GET.get(name, "") for name in ("broker", "vhost")}
     if form.is_valid() and form.save(get_request_actor(request)):
+        for warning in acting.list_silence_warnings(form.rights, form.document):
+            messages.warning(request, f"Created the silence. {warning}")
         clear_problem_count_cache()
         return redirect(get_dialog_parent_url(request) or "pages:alert_silences")
     context = {"form": form, "back": reverse("pages:alert_silences")}
