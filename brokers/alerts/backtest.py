@@ -1,7 +1,7 @@
 """Replays stored history through the live evaluation logic to show when a rule would have fired."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce
 from operator import or_
@@ -55,7 +55,7 @@ _MOST_PREFIXES = 100
 class SimulatedAlert:
     """An alert that would have fired for one object. `ended_ms` is None if it never resolved."""
 
-    broker_id: int
+    broker: Broker
     slot: int
     vhost: str
     object: str
@@ -63,6 +63,30 @@ class SimulatedAlert:
     fired_ms: int
     ended_ms: int | None
     peak: float
+
+
+@dataclass(frozen=True, slots=True)
+class Backtest:
+    """A rule and a time range, with the objects that the rule selects on each of its brokers."""
+
+    rule: CompiledRule
+    start_ms: int
+    end_ms: int
+    directories: Mapping[Broker, ObjectIndex]
+
+    @classmethod
+    def load(cls, rule: CompiledRule, brokers: Iterable[Broker], start_ms: int, end_ms: int) -> Backtest:
+        matching = (broker for broker in brokers if rule.scope.matches_broker(broker.name))
+        directories = {broker: load_backtest_objects(rule.scope, broker.pk, start_ms, end_ms) for broker in matching}
+        return cls(rule, start_ms, end_ms, directories)
+
+    def run(self) -> list[SimulatedAlert]:
+        """Return the alerts that the rule would have fired, by broker and then oldest first."""
+        return [
+            alert
+            for broker, directory in self.directories.items()
+            for alert in run_backtest(self.rule, broker, directory, self.start_ms, self.end_ms)
+        ]
 
 
 def load_backtest_objects(scope: RuleScope, broker_id: int, start_ms: int, end_ms: int) -> ObjectIndex:
@@ -219,7 +243,7 @@ def _build_simulated_alerts(
         kind, vhost, name = find_alert_object(broker, directory, rule.scope, slot)
         if kind is not rule.scope.kind:
             vhost, name = name if kind is Kind.VHOST else "", rule.scope.names.describe(f"{rule.scope.kind}s")
-        return SimulatedAlert(broker.id, slot, vhost, name, began[slot], fired.pop(slot), ended_ms, peaks[slot])
+        return SimulatedAlert(broker, slot, vhost, name, began[slot], fired.pop(slot), ended_ms, peaks[slot])
 
     for moment in changes:
         gone = set(moment.slots[moment.gone].tolist())

@@ -159,9 +159,8 @@ def sum_known_objects(inputs: Values) -> Values:
 
 def drop_inconclusive_sums(rule: CompiledRule, sums: MetricSamples) -> MetricSamples:
     """A sum that lacks a queue is only a lower bound, so it is unknown unless it already exceeds the threshold."""
-    threshold = rule.condition.below if rule.condition.above is None else rule.condition.above
     is_lower_bound = len(Aggregate.from_rule(rule).inputs) == 1 and "growth" not in rule.measure
-    is_conclusive = (sums.values > (threshold or 0)) & is_lower_bound
+    is_conclusive = (sums.values > (rule.condition.threshold or 0)) & is_lower_bound
     return MetricSamples(sums.times_ms, sums.slots, np.where(is_conclusive, sums.values, np.nan))
 
 

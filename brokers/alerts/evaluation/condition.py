@@ -47,6 +47,10 @@ class Condition:
     resolve_after_ms: int | None = None
 
     @property
+    def threshold(self) -> float | None:
+        return self.below if self.above is None else self.above
+
+    @property
     def is_aggregated(self) -> bool:
         return self.sum or self.window_ms > 0
 

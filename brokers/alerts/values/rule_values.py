@@ -106,7 +106,7 @@ class RuleSampleReader:
 
     def _read_plain(self, rule: CompiledRule, slots: Slots) -> MetricSamples:
         series = self._get_series(rule.scope.kind, slots, [rule.measure])
-        values = _pick_worst_values(rule.condition, series, rule.measure)
+        values = pick_worst_values(rule.condition, series, rule.measure)
         return MetricSamples(series.times_ms, series.slots, values).select_objects(slots)
 
     def _read_aggregate(self, rule: CompiledRule, slots: Slots) -> MetricSamples:
@@ -295,7 +295,7 @@ def _list_inputs(rule: CompiledRule) -> tuple[str, ...]:
     return Aggregate.from_rule(rule).inputs if rule.condition.is_aggregated else (rule.measure,)
 
 
-def _pick_worst_values(rule: Condition, series: SeriesByObject, name: str) -> Values:
+def pick_worst_values(rule: Condition, series: SeriesByObject, name: str) -> Values:
     """Return the worst value in each time bucket.
 
     This is the minimum for a "below" rule, and the maximum otherwise. As an exception, the average is returned if the

@@ -6,7 +6,7 @@ from typing import Any
 from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
-from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
+from brokers.alerts import backtest
 from brokers.alerts.models import Rule
 from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.rules.document import RuleDocument, document_to_rule
@@ -66,11 +66,7 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
     if start_ms >= end_ms:
         raise ProblemError(422, errors={"from": "`from` must be earlier than `to`."})
     rule = compile_rule(document_to_rule(body))
-    episodes: list[SimulatedAlert] = []
-    for broker in Broker.objects.order_by("name"):
-        if rule.scope.matches_broker(broker.name):
-            directory = load_backtest_objects(rule.scope, broker.pk, start_ms, end_ms)
-            episodes += run_backtest(rule, broker, directory, start_ms, end_ms)
+    episodes = backtest.Backtest.load(rule, Broker.objects.order_by("name"), start_ms, end_ms).run()
     return {
         "total": len(episodes),
         "items": [_serialize_backtest_alert(body.kind, episode) for episode in episodes[:_EPISODES]],
@@ -111,9 +107,9 @@ def _get_rule_or_404(request: HttpRequest, rule_id: int) -> Rule:
     return get_visible_rule_or_404(RuleAccess.from_rights(get_api_rights(request)), rule_id)
 
 
-def _serialize_backtest_alert(kind: Kind, episode: SimulatedAlert) -> dict[str, Any]:
+def _serialize_backtest_alert(kind: Kind, episode: backtest.SimulatedAlert) -> dict[str, Any]:
     return {
-        "broker_id": episode.broker_id,
+        "broker_id": episode.broker.pk,
         "vhost": episode.vhost if kind in {Kind.QUEUE, Kind.EXCHANGE} else None,
         "name": episode.object,
         "began_at": format_timestamp(episode.began_ms),

@@ -7,22 +7,20 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
+from brokers.alerts.backtest import Backtest, SimulatedAlert
 from brokers.alerts.models import Rule
-from brokers.alerts.rules.compiled_rule import CompiledRule, compile_rule
+from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.rules.document import get_metric_unit
 from brokers.alerts.rules.selection import find_matching_object_ids
-from brokers.alerts.text.rule_descriptions import format_alert_value, format_object_count
+from brokers.alerts.text.rule_descriptions import format_alert_value
 from brokers.core.clock import DAY_MS
 from brokers.core.text import formats
-from brokers.core.text.formats import format_display_name
+from brokers.core.text.wording import format_quantity
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import find_history_start_ms
 from brokers.registry.models import Broker
-from brokers.registry.slots import ObjectIndex
-from dashboard.alerts.queries.rule_chart import RuleChart
+from dashboard.alerts.queries.rule_chart import RuleChart, build_rule_chart
 from dashboard.alerts.queries.thresholds import format_axis_label, round_threshold
-from dashboard.alerts.queries.worst_object import build_object_chart, choose_object_for_backtest_chart
 
 SPANS = {
     "1d": ("24 h", "the last 24 hours", 1),
@@ -37,13 +35,38 @@ _COMPLETE = 0.9
 _FACTORS = (0.25, 0.5, 2.5, 10)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class FiringPeriod:
-    """A period in which a rule would have fired on one broker, for one or more objects."""
+    """Alerts on one broker that overlap in time. They would have been one notification, so they count as one firing."""
 
-    at: dt.datetime
-    lasted: str
-    what: str
+    rule: Rule
+    alerts: list[SimulatedAlert]
+    start_ms: int
+    end_ms: int
+
+    @property
+    def at(self) -> dt.datetime:
+        return dt.datetime.fromtimestamp(self.start_ms / 1000, dt.UTC)
+
+    @property
+    def lasted(self) -> str:
+        duration = formats.format_duration((self.end_ms - self.start_ms) / 1000)
+        is_firing = any(alert.ended_ms is None for alert in self.alerts)
+        return f"still firing after {duration}" if is_firing else f"for {duration}"
+
+    @property
+    def what(self) -> str:
+        """The objects and the worst value, such as `3 queues, including orders on shop, peak 12 min`."""
+        rule = self.rule
+        pick, extreme = (max, "peak") if rule.below is None else (min, "lowest")
+        worst = pick(self.alerts, key=lambda alert: alert.peak)
+        text = formats.format_display_name(worst.object)
+        if (count := len({alert.slot for alert in self.alerts})) > 1:
+            text = f"{format_quantity(count, rule.kind)}, including {text}"
+        if rule.kind != Kind.BROKER:
+            text += f" on {formats.isolate_bidi_text(worst.broker.name)}"
+        peak = "" if rule.predict_ms or rule.states else format_alert_value(rule, worst.peak)
+        return f"{text}, {extreme} {peak}" if peak else text
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,23 +83,21 @@ class AlternativeThreshold:
 class BacktestSummary:
     """The result of backtesting an alert rule.
 
-    `subject` is the name of the object shown in the chart. `chart` is None if there is no data to plot.
+    `watched` says what the chart stands for, such as `worst of 3 queues`.
     """
 
     period: str
-    times: int
-    fired: tuple[FiringPeriod, ...]
-    watched: str
-    subject: str
-    chart: RuleChart | None
-    known_ms: float
     period_ms: int
-    others: tuple[AlternativeThreshold, ...]
+    times: int
+    fired: Sequence[FiringPeriod]
+    watched: str
+    chart: RuleChart
+    others: Sequence[AlternativeThreshold]
 
     @property
     def coverage(self) -> str:
         """The percentage of the period for which the charted object has data."""
-        return formats.format_percent(min(1, self.known_ms / self.period_ms))
+        return formats.format_percent(min(1, self.chart.known_ms / self.period_ms))
 
     @property
     def firing_count_text(self) -> str:
@@ -87,9 +108,10 @@ class BacktestSummary:
     def summary(self) -> str:
         """A sentence that states how often the rule would have fired."""
         fired = f"would have fired {self.firing_count_text}" if self.times else "would not have fired"
-        if self.known_ms >= _COMPLETE * self.period_ms:
+        if self.chart.known_ms >= _COMPLETE * self.period_ms:
             return f"This rule {fired} in {self.period}."
-        known, source = formats.format_duration(self.known_ms / 1000), f" for {self.subject}" if self.watched else ""
+        known = formats.format_duration(self.chart.known_ms / 1000)
+        source = f" for {self.chart.subject}" if self.watched else ""
         return f"This rule {fired} in the available data (about {known}{source})."
 
 
@@ -104,7 +126,7 @@ _newest: dict[int | None, int] = {}
 
 
 def compute_backtest_summary(
-    rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int, who: int | None
+    rule: Rule, brokers: Sequence[Broker], span: str, now_ms: int, who: int | None
 ) -> BacktestSummary | None:
     """Backtest an alert rule against the stored metric history.
 
@@ -113,13 +135,11 @@ def compute_backtest_summary(
     """
     number = _newest[who] = next(_numbers)
     with _lock:
-        return _run_and_summarize_backtest(rule, brokers, span, zone, now_ms) if _newest[who] == number else None
+        return _run_and_summarize_backtest(rule, brokers, span, now_ms) if _newest[who] == number else None
 
 
-def _run_and_summarize_backtest(
-    rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int
-) -> BacktestSummary:
-    worked = time.thread_time()
+def _run_and_summarize_backtest(rule: Rule, brokers: Sequence[Broker], span: str, now_ms: int) -> BacktestSummary:
+    started_s = time.thread_time()
     compiled = compile_rule(rule)
     matching = [broker for broker in brokers if compiled.scope.matches_broker(broker.name)]
     _, period_words, days = SPANS[span]
@@ -127,35 +147,19 @@ def _run_and_summarize_backtest(
     first_ms = min(map(_get_monitoring_start_ms, matching), default=start_ms)
     if start_ms < first_ms < now_ms:
         start_ms, period_words = first_ms, f"the last {formats.format_duration((now_ms - first_ms) / 1000)}"
-    directories = [(broker, load_backtest_objects(compiled.scope, broker.pk, start_ms, now_ms)) for broker in matching]
-    backtests = [
-        (broker, run_backtest(compiled, broker, directory, start_ms, now_ms)) for broker, directory in directories
-    ]
-    worked_s = time.thread_time() - worked
-    periods = [
-        period for broker, episodes in backtests for period in _merge_overlapping_alerts(broker, episodes, now_ms)
-    ]
-    periods.sort(key=lambda period: period[1][0].fired_ms, reverse=True)
-    worst = choose_object_for_backtest_chart(compiled, backtests, directories, start_ms, now_ms)
-    spans = [(some[0].fired_ms, ends_ms) for _, some, ends_ms in periods]
-    subject, chart, known_ms = build_object_chart(rule, compiled, worst, spans, start_ms, now_ms)
-    count = sum(len(find_matching_object_ids(compiled.scope, directory)) for _, directory in directories)
-    watched = f"{'sum' if rule.sum else 'worst'} of {format_object_count(compiled.scope.kind, count)}"
+    backtest = Backtest.load(compiled, matching, start_ms, now_ms)
+    alerts = backtest.run()
+    is_quick = time.thread_time() - started_s < _QUICK_S
+    periods = _merge_overlapping_alerts(rule, alerts, now_ms)
+    count = sum(len(find_matching_object_ids(compiled.scope, one)) for one in backtest.directories.values())
     return BacktestSummary(
         period=period_words,
-        times=len(periods),
-        fired=tuple(
-            _describe_firing_period(rule, broker, some, ends_ms, now_ms, zone)
-            for broker, some, ends_ms in periods[:_LISTED]
-        ),
-        watched=watched if count > 1 else "",
-        subject=subject,
-        chart=chart,
-        known_ms=known_ms,
         period_ms=now_ms - start_ms,
-        others=_backtest_other_thresholds(compiled, directories, start_ms, now_ms, periods)
-        if worked_s < _QUICK_S
-        else (),
+        times=len(periods),
+        fired=periods[:_LISTED],
+        watched=f"{'sum' if rule.sum else 'worst'} of {format_quantity(count, rule.kind)}" if count > 1 else "",
+        chart=build_rule_chart(backtest, alerts, [(period.start_ms, period.end_ms) for period in periods]),
+        others=_backtest_other_thresholds(rule, backtest, periods) if is_quick else [],
     )
 
 
@@ -165,59 +169,27 @@ def _get_monitoring_start_ms(broker: Broker) -> int:
     return min(added_ms, find_history_start_ms(broker.pk) or added_ms)
 
 
-Period = tuple[Broker, list[SimulatedAlert], int]
-
-
-def _merge_overlapping_alerts(broker: Broker, episodes: Sequence[SimulatedAlert], now_ms: int) -> list[Period]:
-    """Merge the backtest's simulated alerts into one period wherever they overlap in time.
-
-    Overlapping alerts would have been sent as one notification, so they count as one firing.
-    """
-    periods: list[Period] = []
-    for episode in episodes:
-        ends_ms = episode.ended_ms or now_ms
-        if periods and episode.fired_ms <= periods[-1][2]:
-            _, some, before_ms = periods[-1]
-            periods[-1] = broker, [*some, episode], max(before_ms, ends_ms)
+def _merge_overlapping_alerts(rule: Rule, alerts: Sequence[SimulatedAlert], now_ms: int) -> list[FiringPeriod]:
+    """Return the firing periods of a backtest's alerts, newest first."""
+    periods: list[FiringPeriod] = []
+    for alert in alerts:
+        end_ms = alert.ended_ms or now_ms
+        if periods and alert.broker == periods[-1].alerts[0].broker and alert.fired_ms <= periods[-1].end_ms:
+            periods[-1].alerts.append(alert)
+            periods[-1].end_ms = max(periods[-1].end_ms, end_ms)
         else:
-            periods.append((broker, [episode], ends_ms))
-    return periods
-
-
-def _describe_firing_period(
-    rule: Rule, broker: Broker, episodes: Sequence[SimulatedAlert], ends_ms: int, now_ms: int, zone: dt.tzinfo
-) -> FiringPeriod:
-    first = episodes[0]
-    pick = min if rule.below is not None else max
-    worst = pick(episodes, key=lambda episode: episode.peak)
-    measured = not rule.predict_ms and (rule.above is not None or rule.below is not None)
-    peak = format_alert_value(rule, worst.peak) if measured else ""
-    name = format_display_name(worst.object)
-    objects = len({episode.slot for episode in episodes})
-    what = name if objects == 1 else f"{format_object_count(Kind(rule.kind), objects)}, including {name}"
-    extreme = "lowest" if rule.below is not None else "peak"
-    where = "" if rule.kind == Kind.BROKER else f" on {formats.isolate_bidi_text(broker.name)}"
-    lasted = formats.format_duration((ends_ms - first.fired_ms) / 1000)
-    still = any(episode.ended_ms is None for episode in episodes)
-    return FiringPeriod(
-        at=dt.datetime.fromtimestamp(first.fired_ms / 1000, zone),
-        lasted=f"still firing after {lasted}" if still and ends_ms == now_ms else f"for {lasted}",
-        what=f"{what}{where}{f', {extreme} {peak}' if peak else ''}",
-    )
+            periods.append(FiringPeriod(rule, [alert], alert.fired_ms, end_ms))
+    return sorted(periods, key=lambda period: period.start_ms, reverse=True)
 
 
 def _backtest_other_thresholds(
-    compiled: CompiledRule,
-    directories: Sequence[tuple[Broker, ObjectIndex]],
-    start_ms: int,
-    now_ms: int,
-    periods: Sequence[Period],
-) -> tuple[AlternativeThreshold, ...]:
+    rule: Rule, backtest: Backtest, periods: Sequence[FiringPeriod]
+) -> list[AlternativeThreshold]:
     """Repeat the backtest with lower and higher thresholds, so that the user can compare them."""
-    condition = compiled.condition
-    level = condition.above if condition.above is not None else condition.below
+    compiled, condition = backtest.rule, backtest.rule.condition
+    level = condition.threshold
     if not level or level <= 0 or get_metric_unit(compiled.scope.kind, compiled.measure) == "flag":
-        return ()
+        return []
     by_threshold = {level: periods}
     for factor in _FACTORS:
         other = round_threshold(compiled, level * factor)
@@ -226,19 +198,13 @@ def _backtest_other_thresholds(
         clear = None if condition.clear is None else condition.clear * other / level
         above, below = (other, None) if condition.above is not None else (None, other)
         variant = replace(compiled, condition=replace(condition, above=above, below=below, clear=clear))
-        by_threshold[other] = [
-            period
-            for broker, directory in directories
-            for period in _merge_overlapping_alerts(
-                broker, run_backtest(variant, broker, directory, start_ms, now_ms), now_ms
-            )
-        ]
-    return tuple(
+        by_threshold[other] = _merge_overlapping_alerts(rule, replace(backtest, rule=variant).run(), backtest.end_ms)
+    return [
         AlternativeThreshold(
             threshold=format_axis_label(compiled, threshold),
             times=format_number_of_times(len(some)),
-            lasted=formats.format_duration(sum(ends_ms - episodes[0].fired_ms for _, episodes, ends_ms in some) / 1000),
+            lasted=formats.format_duration(sum(period.end_ms - period.start_ms for period in some) / 1000),
             chosen=threshold == level,
         )
         for threshold, some in sorted(by_threshold.items())
-    )
+    ]

@@ -7,7 +7,6 @@ from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import trigger_client_event
@@ -277,15 +276,15 @@ def backtest_rule(request: HttpRequest) -> HttpResponse:
     if rule is None or (form.kind, form.measure) in PROBLEMS:
         return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
     brokers = list(form.access.brokers.values())
-    zone = timezone.get_current_timezone()
     scope = EditorScope.from_request(request, form.access, rule)
     narrowed = scope.narrow(rule)
     if narrowed.vhost != rule.vhost or (narrowed.broker != rule.broker and len(brokers) > 1):
         context["limited_to"] = scope.label
-    backtest = compute_backtest_summary(narrowed, brokers, span, zone, clock.now_ms(), rights.user_id)
+    backtest = compute_backtest_summary(narrowed, brokers, span, clock.now_ms(), rights.user_id)
     if backtest is None:
         return HttpResponse(status=204)
-    slider = _build_threshold_slider(form, backtest.chart) if backtest.chart and backtest.chart.plot.threshold else None
+    chart = backtest.chart
+    slider = _build_threshold_slider(form, chart) if chart.plot and chart.plot.threshold else None
     return render(request, "alerts/rule_past.html", {**context, "past": backtest, "slider": slider})
 
 

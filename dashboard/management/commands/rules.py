@@ -4,7 +4,7 @@ from argparse import Namespace
 
 from django.core.management.base import CommandError
 
-from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
+from brokers.alerts import backtest
 from brokers.alerts.files import rule_import
 from brokers.alerts.files.import_file import prepare_import, read_import_file
 from brokers.alerts.files.rules_file import dump_rules
@@ -59,15 +59,12 @@ class Command(LocalFlowCommand):
 
 
 def _backtest_rule(document: RuleDocument, start_ms: int, end_ms: int) -> Backtest:
-    rule, alerts = compile_rule(document_to_rule(document)), list[BacktestAlert]()
-    for broker in Broker.objects.order_by("name"):
-        if rule.scope.matches_broker(broker.name):
-            directory = load_backtest_objects(rule.scope, broker.pk, start_ms, end_ms)
-            alerts += (_serialize_alert(broker, one) for one in run_backtest(rule, broker, directory, start_ms, end_ms))
+    rule, brokers = compile_rule(document_to_rule(document)), Broker.objects.order_by("name")
+    alerts = list(map(_serialize_alert, backtest.Backtest.load(rule, brokers, start_ms, end_ms).run()))
     return Backtest(document.name, alerts, len(alerts))
 
 
-def _serialize_alert(broker: Broker, alert: SimulatedAlert) -> BacktestAlert:
+def _serialize_alert(alert: backtest.SimulatedAlert) -> BacktestAlert:
     began, fired, ended = (format_timestamp(ms) for ms in (alert.began_ms, alert.fired_ms, alert.ended_ms))
     peak = serialize_number_or_infinity(alert.peak)
-    return BacktestAlert(broker.name, alert.vhost, alert.object, began, fired, ended, peak)
+    return BacktestAlert(alert.broker.name, alert.vhost, alert.object, began, fired, ended, peak)

@@ -44,9 +44,9 @@ def test_new_rule_starts_with_the_scope_and_returns_to_a_list_that_has_it(shop, 
 
 def test_backtest_is_limited_to_the_scope_unless_the_rule_is_outside_it(admin):
     response = admin.get("/alerts/rules/past", RULE)
-    assert response.context["past"].subject == "orders"
+    assert response.context["past"].chart.subject == "orders"
     assert "Only shop / a* was tested." in response.text
-    assert admin.get("/alerts/rules/past", RULE | {"vhost": "ab"}).context["past"].subject == "theirs"
+    assert admin.get("/alerts/rules/past", RULE | {"vhost": "ab"}).context["past"].chart.subject == "theirs"
 
 
 def test_backtest_claims_no_more_than_its_data(admin):

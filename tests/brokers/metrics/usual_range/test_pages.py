@@ -53,7 +53,7 @@ def test_backtest_chart_shows_the_usual_range(admin):
     queues = [snapshot_queue("v", "orders", ready=20_000), snapshot_queue("v", "new", ready=90_000)]
     append_snapshot(shop, {Kind.QUEUE: queues}, at_ms=now, cadence_ms=60_000)
     past = admin.get("/alerts/rules/past", RULE | {"span": "1d"}).context["past"]
-    assert (past.subject, past.watched, past.times) == ("orders", "worst of 2 queues", 0)
+    assert (past.chart.subject, past.watched, past.times) == ("orders", "worst of 2 queues", 0)
     assert f"s=ready%3Aqueue%3A{shop.pk}%3Av%3Aorders&" in past.chart.plot.explore_url
     below = RULE | {"span": "1d", "compare": "below_usual", "threshold": "10"}
     assert admin.get("/alerts/rules/past", below).context["past"].chart.top >= 1
