@@ -144,7 +144,7 @@ def test_templates_round_trip_through_a_file() -> None:
 @pytest.mark.django_db
 def test_applying_a_file_updates_only_changed_rules() -> None:
     wanted = read_rules(FILE.encode())
-    assert "on-call" in rule_import.find_missing_channels(wanted)["Orders wait"]
+    assert rule_import.find_missing_channels(wanted) == ["Orders wait: There is no channel 'on-call'."]
     Channel.objects.create(name="on-call", kind="email", changed_ms=1)
     assert not rule_import.find_missing_channels(wanted)
     assert len(rule_import.import_rules(wanted, "ada").added) == 2

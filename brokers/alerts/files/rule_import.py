@@ -14,18 +14,14 @@ from brokers.alerts.rules.document import RuleDocument, document_to_rule
 from brokers.alerts.rules.warnings import list_import_warnings
 
 
-def find_missing_channels(documents: Sequence[RuleDocument]) -> dict[str, str]:
+def find_missing_channels(documents: Sequence[RuleDocument]) -> list[str]:
     """Return an error message for each rule that refers to a nonexistent channel."""
     channels = set(Channel.objects.values_list("name", flat=True))
-    missing = {
-        document.name: [name for name in (*document.notify, *document.escalate_to) if name not in channels]
-        for document in documents
-    }
-    return {
-        rule: f"There is no channel {' or '.join(repr(name) for name in names)}."
-        for rule, names in missing.items()
-        if names
-    }
+    return [
+        f"{rule.name}: There is no channel {' or '.join(map(repr, missing))}."
+        for rule in documents
+        if (missing := [name for name in (*rule.notify, *rule.escalate_to) if name not in channels])
+    ]
 
 
 def preview_rule_import(documents: Sequence[RuleDocument]) -> Difference:

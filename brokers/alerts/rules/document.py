@@ -1,7 +1,7 @@
 """The schema that validates alert rules from YAML files, the API and the rule form."""
 
 import difflib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum
 from typing import Annotated, Any, Self
 
@@ -286,11 +286,10 @@ class RuleDocument(BaseModel):
             return "Set exactly one condition: a threshold (above or below) or consumer states (is)."
         if bool(self.is_) != (self.measure == STATE_MEASURE):
             return f"Use 'is' for {STATE_MEASURE}, and 'above' or 'below' for all other metrics."
-        definition = get_metric_definition(self.kind, self.measure)
-        is_flag = (self.kind, self.measure) in PROBLEMS or (definition is not None and definition.unit == "flag")
-        if is_flag and not self.sum and not self._is_threshold_valid_for_boolean_metric():
+        unit = get_metric_unit(self.kind, self.measure)
+        if unit == "flag" and not self.sum and not self._is_threshold_valid_for_boolean_metric():
             return f"{self.measure} is 1 or 0. Use above: 0 to fire at 1, or below: 1 to fire at 0."
-        if definition is not None and definition.unit == "ratio" and not (self.usual or self.measure in MAY_EXCEED_ONE):
+        if unit == "ratio" and not (self.usual or self.measure in MAY_EXCEED_ONE):
             too_much = next((level for level in (self.above, self.below, self.clear) if level and level > 1), None)
             if too_much is not None:
                 # Only a percentage means the same in the form and in a file.
@@ -388,22 +387,10 @@ def rule_to_document(rule: Rule) -> RuleDocument:
 
     Validation is skipped, because the rule may refer to a metric that no longer exists.
     """
-    fields: dict[str, Any] = {
-        name: _convert_stored_value(name, getattr(rule, _NAMES.get(name, name))) for name in _COPIED
-    }
+    fields = {name: getattr(rule, _NAMES.get(name, name)) for name in _COPIED}
+    for name, convert in (("kind", Kind), ("severity", Severity), ("is_", _sort_states), ("on_missing", OnMissing)):
+        fields[name] = convert(fields[name])
     return RuleDocument.model_construct(**fields, **rule.selection.to_fields("object"))
-
-
-_READ: Mapping[str, Callable[[Any], object]] = {
-    "kind": Kind,
-    "severity": Severity,
-    "is_": _sort_states,
-    "on_missing": OnMissing,
-}
-
-
-def _convert_stored_value(name: str, value: object) -> object:
-    return _READ[name](value) if name in _READ else value
 
 
 def dump_rule_document(document: RuleDocument) -> dict[str, Any]:

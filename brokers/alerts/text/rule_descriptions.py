@@ -5,23 +5,14 @@ from dataclasses import dataclass
 
 from brokers.alerts.models import OnMissing, Rule
 from brokers.alerts.rules.compiled_rule import STALENESS
+from brokers.alerts.rules.document import get_metric_unit
 from brokers.alerts.rules.selection import build_scope
 from brokers.alerts.text import words
 from brokers.alerts.text.effective_threshold import describe_noise_floor
 from brokers.alerts.values.problem_flags import PROBLEMS
 from brokers.core.text import formats
 from brokers.core.text.formats import format_display_name
-from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
-
-PLURALS = {
-    Kind.QUEUE: "queues",
-    Kind.EXCHANGE: "exchanges",
-    Kind.VHOST: "vhosts",
-    Kind.NODE: "nodes",
-    Kind.BROKER: "brokers",
-}
-
 
 # Metric titles for expressions, where the chart label would be unclear without its chart.
 _TITLES = {
@@ -94,18 +85,12 @@ def _get_problem_title(rule: Rule) -> str:
     return PROBLEMS.get((Kind(rule.kind), rule.measure), "") if rule.below is None else ""
 
 
-def format_object_count(kind: Kind, count: int) -> str:
-    """Format a number of objects, such as `1 queue` or `12 queues`."""
-    name = PLURALS.get(kind, f"{kind.value}s")
-    return f"{formats.format_count(count)} {name.removesuffix('s') if count == 1 else name}"
-
-
 def describe_rule_scope(rule: Rule) -> str:
     """Describe the objects that a rule covers, such as `all dead-letter queues on shop-*`."""
     kind = Kind(rule.kind)
     if kind is Kind.BROKER:
         return format_display_name(rule.broker) if rule.broker else "all brokers"
-    name = "dead-letter queues" if rule.dead_letters else PLURALS.get(kind, f"{kind.value}s")
+    name = "dead-letter queues" if rule.dead_letters else f"{kind}s"
     scope = build_scope(rule)
     what = scope.names.describe(name)
     if scope.consumed or scope.backlogs:
@@ -167,8 +152,7 @@ def describe_condition(rule: Rule) -> str:
 
 
 def has_boolean_metric(rule: Rule) -> bool:
-    spec = get_metric_definition(Kind(rule.kind), rule.measure)
-    return (Kind(rule.kind), rule.measure) in PROBLEMS or (spec is not None and spec.unit == "flag" and not rule.sum)
+    return get_metric_unit(Kind(rule.kind), rule.measure) == "flag" and not rule.sum
 
 
 def format_alert_value(rule: Rule, value: float) -> str:

@@ -111,9 +111,8 @@ def import_alert_rules(actor: Actor, documents: Sequence[RuleDocument], *, prune
         subject=f"{len(documents)} rules",
         intent={**rule_import.summarize_difference(planned), "prune": prune},
     ) as done:
-        missing = rule_import.find_missing_channels(documents)
-        if missing:
-            raise ActionRefusedError(" ".join(f"{name}: {detail}" for name, detail in missing.items()))
+        if missing := rule_import.find_missing_channels(documents):
+            raise ActionRefusedError(" ".join(missing))
         diff = rule_import.import_rules(documents, actor.who, prune=prune)
         deleted = f", {len(diff.others)} deleted" if prune and diff.others else ""
         done.detail = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."

@@ -128,7 +128,7 @@ def apply_rule_file(request: HttpRequest, query: Query[RuleFileQuery]) -> dict[s
             raise ProblemError(409, f"Nothing was saved. {advice}", {"accept_conversion": advice})
         diff = acting.import_alert_rules(get_api_actor(request), documents, prune=query.prune)
     elif missing := rule_import.find_missing_channels(documents):
-        raise ProblemError(409, " ".join(f"{name}: {message}" for name, message in missing.items()))
+        raise ProblemError(409, " ".join(missing))
     else:
         diff = rule_import.preview_rule_import(documents)
     return rule_import.summarize_difference(diff) | {"conversions": file.summarize_conversions()}

@@ -276,10 +276,6 @@ class RuleForm(SelectionForm):
         """Convert the threshold at which the alert resolves to the metric's base unit, such as bytes."""
         return self._parse_threshold("clear") if self.compares == "number" and self.cleaned_data["clear"] else None
 
-    def clean_for(self) -> float:
-        """Convert the duration to seconds."""
-        return float(self.cleaned_data["for"] / 1000)
-
     def clean_labels(self) -> dict[str, str]:
         if self.stored and self._is_text_unchanged("labels"):
             return dict(self.stored.labels)
@@ -314,7 +310,7 @@ class RuleForm(SelectionForm):
         if self.errors:
             return
         values = (
-            {name: self.cleaned_data[name] for name in (*PLAIN, "for")}
+            {name: self.cleaned_data[name] for name in PLAIN}
             | self._get_comparison_settings()
             | self._get_notification_settings()
             | self._get_options()
@@ -347,6 +343,7 @@ class RuleForm(SelectionForm):
         data = self.cleaned_data
         on_missing = OnMissing.FIRE_IF_GONE if self.names_one_queue else OnMissing.KEEP
         return {
+            "for": data["for"] / 1000,
             "window": data["window"] / 1000 if self.can_average else 0,
             "sum": self.is_sum,
             "resolve_after": None if data["resolve_after"] is None else data["resolve_after"] / 1000,

@@ -1,6 +1,6 @@
 """Previews what a draft rule or a rule template would currently match."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import numpy as np
@@ -10,16 +10,13 @@ from brokers.alerts.rules.built_in import NUMBERED_TEMPLATES, TEMPLATES
 from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.rules.document import document_to_rule
 from brokers.alerts.text.rule_descriptions import (
-    PLURALS,
     ConditionText,
     format_alert_value,
-    format_object_count,
     format_rule_condition,
 )
 from brokers.alerts.values.current_values import RuleMatches, ScopeCache, evaluate_rule_now
-from brokers.core.severity import Severity
 from brokers.core.text.formats import format_display_name
-from brokers.core.text.wording import format_truncated_list
+from brokers.core.text.wording import format_quantity, format_truncated_list
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 
@@ -43,9 +40,9 @@ class RulePreview:
     def scope_description(self) -> str:
         """A sentence such as `This rule applies to 7 queues: payments.capture and 6 more.`"""
         if not self.count:
-            return f"No matching {PLURALS[self.kind]}."
+            return f"No matching {self.kind}s."
         return (
-            f"This rule applies to {format_object_count(self.kind, self.count)}: "
+            f"This rule applies to {format_quantity(self.count, self.kind)}: "
             f"{format_truncated_list(self.names, self.count)}."
         )
 
@@ -60,7 +57,7 @@ class RulePreview:
     def current_matches_label(self) -> str:
         """A short label that names the objects that currently meet the condition."""
         if not self.count:
-            return f"No matching {PLURALS[self.kind]}"
+            return f"No matching {self.kind}s"
         if self.unknown == self.count:
             return "No data"
         if not self.hit:
@@ -72,7 +69,7 @@ class RulePreview:
         named = [f"{name} ({value})" if value else name for name, value in self.hits]
         if self.is_sum:
             return f"the sum on {format_truncated_list(named, self.hit)}"
-        return f"{format_object_count(self.kind, self.hit)}: {format_truncated_list(named, self.hit)}"
+        return f"{format_quantity(self.hit, self.kind)}: {format_truncated_list(named, self.hit)}"
 
 
 def preview_rule(rule: Rule, brokers: Iterable[Broker], now_ms: int, scopes: ScopeCache | None = None) -> RulePreview:
@@ -102,12 +99,9 @@ class TemplateSuggestion:
     """An unused rule template. `number` is its index in the list of templates."""
 
     number: int
-    name: str
     why: str
-    fires: ConditionText
-    severity: Severity
     rule: Rule
-    duplicates_health_check: bool
+    fires: ConditionText
 
     @property
     def group_heading(self) -> str:
@@ -115,34 +109,12 @@ class TemplateSuggestion:
         return {Kind.QUEUE: "Queues", Kind.NODE: "Nodes"}.get(Kind(self.rule.kind), "Brokers and vhosts")
 
 
-def suggest_rule_templates() -> list[TemplateSuggestion]:
-    """Return the rule templates that are not in use yet.
-
-    A template is in use if a rule has the same name.
-    """
+def suggest_rule_templates(*, health_checks: bool) -> list[TemplateSuggestion]:
+    """Return the templates whose name no rule has: those that duplicate a health check, or the others."""
     used = set(Rule.objects.values_list("name", flat=True))
     unused = []
-    for number, template in enumerate(NUMBERED_TEMPLATES):
-        document = template.document
-        if template in TEMPLATES and document.name not in used:
-            rule = document_to_rule(document)
-            fires = format_rule_condition(rule)
-            unused.append(
-                TemplateSuggestion(
-                    number,
-                    document.name,
-                    template.why,
-                    fires,
-                    document.severity,
-                    rule,
-                    template.duplicates_health_check,
-                )
-            )
+    for template in TEMPLATES:
+        if template.duplicates_health_check == health_checks and template.document.name not in used:
+            number, rule = NUMBERED_TEMPLATES.index(template), document_to_rule(template.document)
+            unused.append(TemplateSuggestion(number, template.why, rule, format_rule_condition(rule)))
     return sorted(unused, key=lambda offer: offer.group_heading, reverse=True)
-
-
-def preview_rule_templates(
-    offers: Iterable[TemplateSuggestion], brokers: Collection[Broker], now_ms: int
-) -> list[tuple[TemplateSuggestion, RulePreview]]:
-    scopes: ScopeCache = {}
-    return [(offer, preview_rule(offer.rule, brokers, now_ms, scopes)) for offer in offers]

@@ -7,8 +7,8 @@ from functools import cache
 
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.rules.selection import RuleScope, build_scope, build_scope_matcher
-from brokers.alerts.text.rule_descriptions import format_object_count
 from brokers.core.severity import Severity
+from brokers.core.text.wording import format_quantity
 from brokers.core.units.patterns import unescape_glob
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
@@ -91,7 +91,7 @@ class RuleRecipients(RecipientReader):
         audience = self.get_audience()
         routes = {team: audience.get_route(source, team) for teams in owners for team in teams}
         unrouted = sum(count for teams, count in owners.items() if not any(routes[team].channels for team in teams))
-        return self.describe_routes(routes.values(), format_object_count(kind, unrouted) if unrouted else "")
+        return self.describe_routes(routes.values(), format_quantity(unrouted, kind) if unrouted else "")
 
     def _describe_unknown_owner(self, source: Rule | str) -> Recipients:
         unowned = self._describe(source, _UNOWNED)

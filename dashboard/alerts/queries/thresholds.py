@@ -152,18 +152,6 @@ def round_up_to_nice_number(value: float) -> float:
     return next(rounded for factor in _FACTORS if (rounded := factor * size) >= value * (1 - 1e-9))
 
 
-def round_up_metric_value_for_display(kind: Kind, name: str, value: float) -> float:
-    """Round a value up so that it is a round number when displayed.
-
-    Byte values are rounded in the unit in which they are displayed, such as MiB or GiB.
-    """
-    unit = 1.0
-    while get_metric_unit(kind, name) == "bytes" and value / unit >= 1024:
-        unit *= 1024
-    return round_up_to_nice_number(value / unit) * unit
-
-
-_STATES = {0.0: "idle", 1.0: "ok", 2.0: "behind", 3.0: "starved", 4.0: "stalled", 5.0: "none"}
 _FLAGS = {0.0: "off", 1.0: "on"}
 
 
@@ -175,19 +163,17 @@ def format_axis_label(rule: CompiledRule, value: float) -> str:
 
 
 def round_threshold(rule: CompiledRule, value: float) -> float:
-    """Round a threshold up to a round number in the rule's unit."""
-    return (
-        round_up_to_nice_number(value)
-        if rule.condition.usual
-        else round_up_metric_value_for_display(rule.scope.kind, rule.measure, value)
-    )
+    """Round a threshold up to a round number in the unit in which it is displayed, such as MiB or GiB."""
+    is_size = not rule.condition.usual and get_metric_unit(rule.scope.kind, rule.measure) == "bytes"
+    unit = 1.0
+    while is_size and value / unit >= 1024:
+        unit *= 1024
+    return round_up_to_nice_number(value / unit) * unit
 
 
 def format_metric_value_compactly(kind: Kind, name: str, value: float) -> str:
     """Format a metric value compactly with its unit, for an axis label."""
     unit = get_metric_unit(kind, name)
-    if name == "consumer_state":
-        return _STATES.get(value, "")
     if unit == "flag":
         return _FLAGS.get(value, "")
     if unit == "bytes":

@@ -48,7 +48,7 @@ def _preview_or_import(request: HttpRequest, broker: str) -> HttpResponse:
     if not file.documents:
         raise RulesFileError(["There are no rules to import. Choose a rules file, or paste its content."])
     if missing := rule_import.find_missing_channels(file.documents):
-        raise RulesFileError([f"{name}: {message}" for name, message in missing.items()])
+        raise RulesFileError(missing)
     diff = rule_import.preview_rule_import(file.documents)
     skipped = [item for item in file.conversions if not item.rules]
     fingerprint = hashlib.sha256(repr((diff.added, diff.changed)).encode()).hexdigest()

@@ -8,6 +8,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers.alerts.rules.built_in import NUMBERED_TEMPLATES
+from brokers.alerts.values.current_values import ScopeCache
 from brokers.core import clock
 from brokers.core.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -16,7 +17,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.accounts.rule_access import RuleAccess, get_visible_rule_or_404, may_create_rules
 from dashboard.alerts.actions import rules as acting
 from dashboard.alerts.queries.rule_list import build_rule_rows, get_last_evaluation, list_rules_in_scope
-from dashboard.alerts.queries.rule_preview import preview_rule_templates, suggest_rule_templates
+from dashboard.alerts.queries.rule_preview import preview_rule, suggest_rule_templates
 from dashboard.alerts.queries.rule_recipients import RuleRecipients
 from dashboard.common.scope import parse_scope_from_url
 from dashboard.core.ids import parse_whole_number
@@ -31,14 +32,13 @@ def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
     vhost = replace_nul_characters(parse_scope_from_url(request).vhost)
     rules = list_rules_in_scope(access, broker, vhost)
-    offers = suggest_rule_templates() if sees_all else []
     reader = RuleRecipients(access)
     context = {
         "built_in": reader.list_built_in_rules(broker, vhost),
         "rules": build_rule_rows(reader, rules, now_ms, broker_id, vhost),
         "editable": {rule.pk for rule in rules if access.may_edit(rule)},
-        "offers": [offer for offer in offers if not offer.duplicates_health_check],
-        "duplicates": [offer for offer in offers if offer.duplicates_health_check],
+        "offers": suggest_rule_templates(health_checks=False) if sees_all else [],
+        "duplicates": suggest_rule_templates(health_checks=True) if sees_all else [],
         "evaluated": get_last_evaluation() if sees_all else None,
         "sees_all": sees_all,
         "may_create": may_create_rules(rights),
@@ -52,9 +52,9 @@ def render_template_previews(request: HttpRequest) -> HttpResponse:
     """Render what one list of built-in rules currently matches. This checks every queue, so it loads after the page."""
     rights = get_request_rights(request)
     require_role(rights, Role.VIEWER)
-    health_checks = request.GET.get("health_checks") == "yes"
-    offers = [offer for offer in suggest_rule_templates() if offer.duplicates_health_check == health_checks]
-    previews = preview_rule_templates(offers, RuleAccess.from_rights(rights).brokers.values(), clock.now_ms())
+    offers = suggest_rule_templates(health_checks=request.GET.get("health_checks") == "yes")
+    brokers, scopes = RuleAccess.from_rights(rights).brokers.values(), ScopeCache()
+    previews = [(offer, preview_rule(offer.rule, brokers, clock.now_ms(), scopes)) for offer in offers]
     return render(request, "alerts/offer_previews.html", {"previews": previews})
 
 

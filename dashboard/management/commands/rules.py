@@ -38,8 +38,7 @@ class Command(LocalFlowCommand):
         problem = ""
         if options.dry_run or (file.conversions and not options.yes):
             diff = rule_import.preview_rule_import(file.documents)
-            missing = rule_import.find_missing_channels(file.documents)
-            problem = "\n".join(f"{name}: {message}" for name, message in missing.items())
+            problem = "\n".join(rule_import.find_missing_channels(file.documents))
             if not problem and not options.dry_run:
                 problem = NOT_SAVED
         else:
