@@ -253,9 +253,7 @@ def attempt_delivery(channel: Channel, message: Message, key: str) -> DeliveryRe
 
 def _send_message(channel: Channel, message: Message, key: str) -> DeliveryResult:
     try:
-        return DeliveryResult(
-            KINDS[channel.kind].send(decrypt_settings(channel), message, key)[:_MAX_DETAIL], is_delivered=True
-        )
+        return DeliveryResult(decrypt_settings(channel).send(message, key)[:_MAX_DETAIL], is_delivered=True)
     except DeliveryError as error:
         return DeliveryResult(
             error.detail[:_MAX_DETAIL],

@@ -14,8 +14,8 @@ from brokers.core.clock import now_ms
 from brokers.findings.system import SystemKind
 from brokers.notifications.channels import services
 from brokers.notifications.channels.apprise import transport
+from brokers.notifications.channels.apprise.channel import Service
 from brokers.notifications.channels.apprise.services import SERVICES, get_service_scheme
-from brokers.notifications.channels.apprise.settings import Service
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.form import FormError
 from brokers.notifications.delivery import attempt_delivery, send_due_notifications
@@ -131,7 +131,7 @@ def test_services_with_custom_hosts_are_rejected(address: str) -> None:
 
 def send_to(url: str, caught: CapturedRequests, **fields: Any) -> Any:
     """Send a notification and return the request's body."""
-    transport.send_with_apprise(Service(url=url), msgspec.structs.replace(MESSAGE, **fields), "k")
+    Service(url=url).send(msgspec.structs.replace(MESSAGE, **fields), "k")
     return json.loads(caught[-1][1])
 
 

@@ -7,7 +7,7 @@ import pytest
 from brokers.alerts.models import Channel, Notification
 from brokers.core.outbound_proxy.config import configure_proxy
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.channels.apprise import check
+from brokers.notifications.channels.apprise.services import SERVICES
 from dashboard.accounts.models import Role
 from tests.alerts.receivers import http_receiver, mail_receiver
 from tests.shell.api.conftest import make_api_client
@@ -127,7 +127,7 @@ def test_mail_server_that_requires_tls_or_a_password_says_so(save, tmp_path):
 
 def test_chat_service_is_checked_without_a_notification(save, monkeypatch, refusing_url):
     with http_receiver() as receiver:
-        monkeypatch.setitem(check.ORIGINS, "pover", f"http://127.0.0.1:{receiver.port}")
+        monkeypatch.setitem(SERVICES, "pover", SERVICES["pover"]._replace(origin=f"http://127.0.0.1:{receiver.port}"))
         assert save("apprise", url=PUSHOVER) == ""
         configure_proxy(refusing_url)
         assert save("apprise", url=PUSHOVER).endswith("Check the proxy and WARREN_OUTBOUND_PROXY.")

@@ -13,7 +13,7 @@ from requests.adapters import HTTPAdapter
 
 from brokers.notifications.channels import services
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.channels.alertmanager import build_alerts
 from brokers.notifications.channels.form import FormError
 from brokers.notifications.channels.webhook.template import render_body
 from brokers.notifications.delivery import attempt_delivery, send_due_notifications, send_test

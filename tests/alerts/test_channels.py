@@ -357,6 +357,9 @@ def test_renaming_a_channel_updates_its_rules() -> None:
 
 
 def test_clearing_the_username_also_clears_the_password() -> None:
+    account = {"url": "http://127.0.0.1/", "username": "warren", "password": "hush"}
+    alertmanager = services.update_channel(services.create_channel("am", "alertmanager", account), {"username": ""})
+    assert services.get_redacted_settings(alertmanager)["password"] == ""
     mail = services.create_channel("mail", "email", {**MAIL, "username": "warren", "password": "hush"})
     services.update_channel(mail, {"password": None, "to": "eve@example.org"})
     assert services.get_redacted_settings(mail)["password"] is None

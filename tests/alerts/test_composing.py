@@ -16,7 +16,7 @@ from brokers.core.text import formats
 from brokers.core.units.patterns import escape_glob
 from brokers.findings.expected.models import Silence
 from brokers.metrics.series.metrics import Kind
-from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.channels.alertmanager import build_alerts
 from brokers.notifications.channels.apprise.services import list_incident_keys
 from brokers.notifications.due_check import has_pending_notifications
 from brokers.notifications.message import deserialize_notification

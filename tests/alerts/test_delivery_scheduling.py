@@ -1,7 +1,6 @@
 """Which notifications are sent, retried or dropped, using a channel that records them in memory."""
 
 import threading
-from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
@@ -47,14 +46,14 @@ class Outbox:
         self.send.reset_mock()
         self.send.side_effect = error
         send_due_notifications(self.channel.pk)
-        return [call.args[1] for call in self.send.call_args_list]
+        return [call.args[0] for call in self.send.call_args_list]
 
 
 @pytest.fixture
 def outbox(db, clock, monkeypatch) -> Outbox:
     clock.freeze(NOW)
     outbox = Outbox()
-    monkeypatch.setitem(KINDS, "webhook", replace(KINDS["webhook"], send=outbox.send))
+    monkeypatch.setattr(KINDS["webhook"], "send", outbox.send)
     return outbox
 
 
@@ -199,7 +198,7 @@ def test_outage_of_another_channel_does_not_shorten_the_backoff(outbox):
 def test_failed_test_notification_is_recorded_and_not_retried(outbox, settings):
     settings.PUBLIC_URL, outbox.send.side_effect = "https://warren.example", DeliveryError("Down.")
     assert not delivery.send_test(outbox.channel).is_delivered
-    assert outbox.send.call_args.args[1].link == "https://warren.example"
+    assert outbox.send.call_args.args[0].link == "https://warren.example"
     assert get_schedule(Notification.objects.get(kind="test")) == ("given_up", 1, None)
     assert Channel.objects.values_list("last_ms", "last_error").get() == (NOW, "Down.")
 

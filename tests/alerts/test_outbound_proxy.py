@@ -10,13 +10,11 @@ from apprise.plugins.pushover import NotifyPushover
 from brokers.core.outbound_proxy.config import NO_PROXY, PROXY, TRUSTED_DOMAINS, configure_proxy, get_proxy_for
 from brokers.notifications.channels import outgoing
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.channels.alertmanager.settings import Alertmanager
-from brokers.notifications.channels.alertmanager.transport import send_to_alertmanager
+from brokers.notifications.channels.alertmanager import Alertmanager
 from brokers.notifications.channels.apprise import transport
-from brokers.notifications.channels.apprise.settings import Service
+from brokers.notifications.channels.apprise.channel import Service
 from brokers.notifications.channels.base import DeliveryError
-from brokers.notifications.channels.webhook.settings import Webhook
-from brokers.notifications.channels.webhook.transport import send_webhook
+from brokers.notifications.channels.webhook.channel import Webhook
 from brokers.notifications.message import Message
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import deadline_sockets
@@ -82,10 +80,10 @@ def send(scheme, receiver, settings, monkeypatch, caplog):
         assert RESOLVED.is_resolved  # Otherwise, Apprise would send to Jira's own URL.
         caplog.clear()
         senders = {
-            "webhook": lambda: send_webhook(Webhook(url=url), FIRING, "k"),
-            "alertmanager": lambda: send_to_alertmanager(Alertmanager(url=url), FIRING, "k"),
-            "apprise": lambda: transport.send_with_apprise(Service(url=f"pover://{'u' * 30}@{'t' * 30}"), FIRING, ""),
-            "jira": lambda: transport.send_with_apprise(Service(url=f"jira://{'a' * 32}"), RESOLVED, ""),
+            "webhook": lambda: Webhook(url=url).send(FIRING, "k"),
+            "alertmanager": lambda: Alertmanager(url=url).send(FIRING, "k"),
+            "apprise": lambda: Service(url=f"pover://{'u' * 30}@{'t' * 30}").send(FIRING, ""),
+            "jira": lambda: Service(url=f"jira://{'a' * 32}").send(RESOLVED, ""),
             "heartbeat": lambda: beat() or caplog.text,
             "audit": lambda: send_lines(parse_destination(url), [SerializedEntry("", b"{}")]),
             "oidc": lambda: ProviderSession().post(url, data="a"),

@@ -10,9 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from brokers.notifications.channels.apprise.channel import Service
 from brokers.notifications.channels.apprise.services import SERVICES, get_service_scheme
-from brokers.notifications.channels.apprise.settings import Service
-from brokers.notifications.channels.apprise.transport import send_with_apprise
 from brokers.notifications.message import AlertedObject, Message
 from brokers.notifications.text.shortening import iter_shorter_texts
 from tests.alerts.receivers import Receiver, status
@@ -46,7 +45,7 @@ def receive(receiver: Receiver, scheme: str, message: Message) -> str:
     """Return the longest text in the only request that the service gets."""
     receiver.requests.clear()
     receiver.answer = status(200, b"ok" if scheme == "slack" else b'{"ok": true, "requestId": "r1"}')
-    send_with_apprise(Service(url=URLS[scheme]), message, "k")
+    Service(url=URLS[scheme]).send(message, "k")
     [request] = receiver.requests
     if scheme == "pover":
         return dict(parse_qsl(request.body.decode()))["message"]

@@ -20,7 +20,7 @@ from brokers.messages.index.upkeep import ScanOutdatedError, discard_scans, refr
 from brokers.messages.jobs.replay.follow_up import check_replay
 from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, Target
 from brokers.messages.models import FailureGroup, Scan, ScanBaseline
-from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.channels.alertmanager import build_alerts
 from brokers.notifications.delivery import send_due_notifications
 from brokers.notifications.message import deserialize_notification
 from brokers.problems.links import get_problem_url

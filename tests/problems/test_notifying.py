@@ -9,7 +9,7 @@ from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
-from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.channels.alertmanager import build_alerts
 from brokers.polling.models import BrokerEvent
 from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team

@@ -1,4 +1,4 @@
-"""Notification channels, with one subpackage per channel type.
+"""Notification channels.
 
 `kinds` lists the types, `form` parses their settings, and `services` stores channels.
 """

@@ -1,13 +1,14 @@
 """Base classes shared by all channel types."""
 
-from collections.abc import Callable, Hashable
-from dataclasses import dataclass, field
-from typing import Annotated, Any
+from collections.abc import Hashable
+from typing import Annotated, ClassVar
 
 import msgspec
 
 from brokers.notifications.message import Message
 
+Username = Annotated[str, msgspec.Meta(title="Username", description="Optional.", max_length=255)]
+Password = Annotated[str, msgspec.Meta(title="Password", max_length=1000, extra={"secret": True, "of": "username"})]
 # A settings field for CA certificates to trust in addition to the system's.
 Authorities = Annotated[
     str,
@@ -38,7 +39,7 @@ class DeliveryError(Exception):
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """Base class for the settings of a notification channel.
+    """A channel's settings. Each subclass implements one channel type, such as email.
 
     Annotate each field with `msgspec.Meta`, using `title` for the label and `description` for the help text. The
     `extra` dict accepts these options:
@@ -49,27 +50,29 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     - `long`: allow several lines.
     """
 
-
-@dataclass(frozen=True, slots=True)
-class ChannelKind:
-    """A type of notification channel, such as email, and the functions that implement it.
-
-    - `problems` validates the settings and returns an error message for each invalid field.
-    - `place` returns the destination that receives the channel's secrets. If an edit changes the destination, the
-      secrets must be entered again.
-    - `describe` returns a one-line description of the receiver, without secrets.
-    - `send` delivers a notification and returns the response, or raises DeliveryError.
-    - `check` raises DeliveryError if `send` could not reach the receiver. It must not notify anyone.
-    """
-
-    name: str
-    label: str
-    says: str
-    settings: type[Settings]
-    problems: Callable[[Any], dict[str, str]] = field(repr=False)
-    place: Callable[[Any], Hashable] = field(repr=False)
-    describe: Callable[[Any], str] = field(repr=False)
-    send: Callable[[Any, Message, str], str] = field(repr=False)
-    check: Callable[[Any], None] = field(repr=False)
+    name: ClassVar[str]
+    label: ClassVar[str]
+    summary: ClassVar[str]
     # The interval at which a firing alert is resent, or 0 to send it once.
-    repeat_ms: int = 0
+    repeat_ms: ClassVar[int] = 0
+    do_not_call_in_templates: ClassVar[bool] = True
+
+    def validate(self) -> dict[str, str]:
+        """Return the error message of each field, which is empty if the field is valid."""
+        raise NotImplementedError
+
+    def get_destination_of_secrets(self) -> Hashable:
+        """If an edit changes this value, the secrets must be entered again."""
+        raise NotImplementedError
+
+    def describe(self) -> str:
+        """Return a one-line description of the receiver, without secrets."""
+        raise NotImplementedError
+
+    def send(self, message: Message, key: str) -> str:
+        """Deliver a notification and return the response. Raises DeliveryError."""
+        raise NotImplementedError
+
+    def check(self) -> None:
+        """Raise DeliveryError if `send` could not reach the receiver. Must not notify anyone."""
+        raise NotImplementedError

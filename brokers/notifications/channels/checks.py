@@ -35,6 +35,13 @@ def get_ca_certificate_error(pem: str) -> str:
     return "Invalid PEM certificate. Paste the whole certificate, starting at -----BEGIN CERTIFICATE-----."
 
 
+def get_credential_errors(username: str, password: str) -> dict[str, str]:
+    return {
+        "username": "Enter the username." if password and not username else "",
+        "password": "Enter the password." if username and not password else "",
+    }
+
+
 def get_url_origin(url: str) -> str:
     """Return the scheme, host and port of a URL."""
     parts = _split_url(url)

@@ -8,12 +8,12 @@ own host.
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
+from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
 from brokers.core.text.field_errors import describe_msgspec_error
-from brokers.notifications.channels.base import ChannelKind, Settings
+from brokers.notifications.channels.base import Settings
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,14 +33,13 @@ class Field:
     of: str = ""
 
 
-def list_form_fields(kind: ChannelKind) -> tuple[Field, ...]:
+def list_form_fields(kind: type[Settings]) -> tuple[Field, ...]:
     """Return the settings fields of a channel type, in display order."""
-    hints = get_type_hints(kind.settings, include_extras=True)
-    return tuple(_build_field(field, hints[field.name]) for field in msgspec.structs.fields(kind.settings))
+    return tuple(map(_build_field, msgspec.structs.fields(kind)))
 
 
 def parse_settings(
-    kind: ChannelKind, entered: Mapping[str, object], before: Settings | None = None
+    kind: type[Settings], entered: Mapping[str, object], before: Settings | None = None
 ) -> tuple[Settings, dict[str, str]]:
     """Parse submitted channel settings. Return the settings and an error message for each invalid field.
 
@@ -66,11 +65,11 @@ def parse_settings(
         name: "This field is required." for name, field in fields.items() if field.required and not values.get(name)
     }
     try:
-        settings = msgspec.convert({**dict.fromkeys(missing, ""), **values}, kind.settings, strict=False)
+        settings = msgspec.convert({**dict.fromkeys(missing, ""), **values}, kind, strict=False)
     except msgspec.ValidationError as error:
         raise FormError({**missing, **_convert_to_field_errors(error, fields)}) from None
-    problems = {**kind.problems(settings), **missing}
-    if before is not None and kind.place(settings) != kind.place(_clear_removed_secrets(before, removed)):
+    problems = {name: error for name, error in settings.validate().items() if error} | missing
+    if before is not None and _has_new_destination(settings, before, removed):
         kept = [field for field in fields.values() if field.input == "secret" and stored.get(field.name)]
         for field in kept:
             if field.name not in typed and values[field.name]:
@@ -78,12 +77,10 @@ def parse_settings(
     return settings, problems
 
 
-def _clear_removed_secrets(settings: Settings, removed: Iterable[Field]) -> Settings:
-    """Return a copy of the settings with the secrets in `removed` set to empty strings.
-
-    The field that each secret belongs to, such as the username for a password, is emptied too.
-    """
-    return msgspec.structs.replace(settings, **{name: "" for field in removed for name in (field.name, field.of)})
+def _has_new_destination(settings: Settings, before: Settings, removed: Iterable[Field]) -> bool:
+    """Removing a secret with the field that it belongs to, such as a header, doesn't change the destination."""
+    before = msgspec.structs.replace(before, **{name: "" for field in removed for name in (field.name, field.of)})
+    return settings.get_destination_of_secrets() != before.get_destination_of_secrets()
 
 
 class FormError(Exception):
@@ -94,15 +91,15 @@ class FormError(Exception):
         self.problems = dict(problems)
 
 
-def redact_settings(kind: ChannelKind, settings: Settings) -> dict[str, Any]:
+def redact_settings(settings: Settings) -> dict[str, Any]:
     """Return the settings for display, with each non-empty secret replaced by None."""
     stored: dict[str, Any] = msgspec.to_builtins(settings)
-    secrets = {field.name for field in list_form_fields(kind) if field.input == "secret"}
+    secrets = {field.name for field in list_form_fields(type(settings)) if field.input == "secret"}
     return {name: None if name in secrets and value else value for name, value in stored.items()}
 
 
-def _build_field(info: msgspec.structs.FieldInfo, hint: Any) -> Field:
-    plain, meta = get_args(hint)[:2] if get_origin(hint) is Annotated else (hint, msgspec.Meta())
+def _build_field(info: msgspec.structs.FieldInfo) -> Field:
+    plain, meta = get_args(info.type)
     extra = meta.extra or {}
     choices = tuple(get_args(plain)) if get_origin(plain) is Literal else ()
     shapes = {"choice": choices, "secret": extra.get("secret"), "long": extra.get("long"), "number": plain is int}

@@ -10,7 +10,7 @@ from django.db.models import F
 from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient, Rule
 from brokers.core import clock
 from brokers.core.severity import ALERT_SEVERITIES
-from brokers.notifications.channels.base import ChannelKind, DeliveryError, Settings
+from brokers.notifications.channels.base import DeliveryError, Settings
 from brokers.notifications.channels.form import FormError, parse_settings, redact_settings
 from brokers.notifications.channels.kinds import KINDS
 from brokers.registry.credentials import get_fernet
@@ -50,7 +50,7 @@ def check_channel(channel: Channel) -> None:
     if not channel.enabled:
         return
     try:
-        _get_channel_kind(channel).check(decrypt_settings(channel))
+        decrypt_settings(channel).check()
     except DeliveryError as error:
         channel.last_error = error.detail
     else:
@@ -76,9 +76,7 @@ def list_channel_warnings(channel: Channel) -> list[str]:
 def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Settings:
     """Return a channel's settings, including secrets. Raises DeliveryError if they can't be decrypted."""
     try:
-        return msgspec.json.decode(
-            get_fernet(keys).decrypt(bytes(channel.sealed)), type=_get_channel_kind(channel).settings
-        )
+        return msgspec.json.decode(get_fernet(keys).decrypt(bytes(channel.sealed)), type=KINDS[channel.kind])
     except InvalidToken, msgspec.DecodeError:
         raise DeliveryError(
             f"The settings of channel {channel.name} were encrypted with a key that is no longer in the key list. "
@@ -88,13 +86,13 @@ def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Set
 
 def get_redacted_settings(channel: Channel) -> dict[str, object]:
     """Return a channel's settings for display, with each non-empty secret replaced by None."""
-    return redact_settings(_get_channel_kind(channel), decrypt_settings(channel))
+    return redact_settings(decrypt_settings(channel))
 
 
 def describe_channel_destination(channel: Channel) -> str:
     """Return a channel's destination without secrets, or an empty string if decryption fails."""
     try:
-        return _get_channel_kind(channel).describe(decrypt_settings(channel))
+        return decrypt_settings(channel).describe()
     except DeliveryError:
         return ""
 
@@ -159,10 +157,6 @@ def _rename_channel_in_rules(before: str, now: str) -> None:
             )
 
 
-def _get_channel_kind(channel: Channel) -> ChannelKind:
-    return KINDS[channel.kind]
-
-
 def _save_channel(
     channel: Channel, columns: Mapping[str, object], settings: Mapping[str, object] | None, by_whom: str
 ) -> Channel:
@@ -180,7 +174,7 @@ def _save_channel(
         except DeliveryError:
             # The encryption key is lost, so the user must enter all settings again.
             before = None
-        entered, wrong = parse_settings(_get_channel_kind(channel), settings, before)
+        entered, wrong = parse_settings(KINDS[channel.kind], settings, before)
         problems |= wrong
         channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
         # Earlier failures don't apply to the new settings.

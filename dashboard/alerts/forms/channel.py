@@ -8,7 +8,7 @@ from django.http import QueryDict
 
 from brokers.alerts.models import Channel
 from brokers.core.severity import Severity
-from brokers.notifications.channels.base import ChannelKind, DeliveryError
+from brokers.notifications.channels.base import DeliveryError, Settings
 from brokers.notifications.channels.form import Field, FormError, list_form_fields, parse_settings
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import get_redacted_settings, has_problem_notifications
@@ -46,7 +46,7 @@ class ChannelForm(Form):
     )
     enabled = fields.Checkbox("Enabled")
 
-    def __init__(self, kind: ChannelKind, channel: Channel | None, data: QueryDict | None = None) -> None:
+    def __init__(self, kind: type[Settings], channel: Channel | None, data: QueryDict | None = None) -> None:
         super().__init__(data)
         self.kind, self.channel = kind, channel
         stored: dict[str, object] = {}
@@ -119,7 +119,7 @@ class InlineChannelForm(ChannelForm):
         with suppress(FormError):
             settings, errors = parse_settings(self.kind, self._get_settings())
             if not errors:
-                return self.kind.describe(settings).removeprefix("https://").removeprefix("http://")[:200]
+                return settings.describe().removeprefix("https://").removeprefix("http://")[:200]
         return self.kind.label
 
 

@@ -11,7 +11,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers.alerts.models import Channel
 from brokers.core import clock
-from brokers.notifications.channels.base import ChannelKind
+from brokers.notifications.channels.base import Settings
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import list_channel_warnings
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -88,7 +88,7 @@ def _get_channel_or_404(channel_id: int) -> Channel:
     return channel
 
 
-def _handle_channel_form(request: HttpRequest, kind: ChannelKind, channel: Channel | None) -> HttpResponse:
+def _handle_channel_form(request: HttpRequest, kind: type[Settings], channel: Channel | None) -> HttpResponse:
     form = ChannelForm(kind, channel, request.POST if request.method == "POST" else None)
     if form.is_valid() and form.save(get_request_actor(request)) and form.channel:
         for warning in list_channel_warnings(form.channel):

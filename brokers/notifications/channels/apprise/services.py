@@ -14,29 +14,31 @@ from brokers.notifications.message import Message
 class KnownService(NamedTuple):
     """A notification service that Warren supports, and its Apprise plugin.
 
-    `max_length` replaces Apprise's length limit for the service.
+    `origin` receives the requests for an Apprise URL without a host. `max_length` replaces Apprise's length limit.
     """
 
     name: str
     module: str
     plugin: str
+    origin: str = ""
     max_length: int = 0
 
 
 # Keyed by Apprise URL scheme. Every host is fixed, except for Teams workflows, whose host is validated.
 SERVICES = {
-    "slack": KnownService("Slack", "slack", "NotifySlack"),
+    "slack": KnownService("Slack", "slack", "NotifySlack", "https://hooks.slack.com"),
     # Teams accepts 28 kB of UTF-16, but Apprise would truncate at 1,000 characters.
     "workflows": KnownService("Microsoft Teams", "workflows", "NotifyWorkflows", max_length=12_000),
-    "pagerduty": KnownService("PagerDuty", "pagerduty", "NotifyPagerDuty"),
-    "jira": KnownService("Jira Service Management", "jira", "NotifyJira"),
-    "opsgenie": KnownService("Opsgenie", "opsgenie", "NotifyOpsgenie"),
-    "tgram": KnownService("Telegram", "telegram", "NotifyTelegram"),
-    "discord": KnownService("Discord", "discord", "NotifyDiscord"),
-    "pover": KnownService("Pushover", "pushover", "NotifyPushover"),
-    "gchat": KnownService("Google Chat", "google_chat", "NotifyGoogleChat"),
-    "webex": KnownService("Webex", "webexteams", "NotifyWebexTeams"),
+    "pagerduty": KnownService("PagerDuty", "pagerduty", "NotifyPagerDuty", "https://events.pagerduty.com"),
+    "jira": KnownService("Jira Service Management", "jira", "NotifyJira", "https://api.atlassian.com"),
+    "opsgenie": KnownService("Opsgenie", "opsgenie", "NotifyOpsgenie", "https://api.opsgenie.com"),
+    "tgram": KnownService("Telegram", "telegram", "NotifyTelegram", "https://api.telegram.org"),
+    "discord": KnownService("Discord", "discord", "NotifyDiscord", "https://discord.com"),
+    "pover": KnownService("Pushover", "pushover", "NotifyPushover", "https://api.pushover.net"),
+    "gchat": KnownService("Google Chat", "google_chat", "NotifyGoogleChat", "https://chat.googleapis.com"),
+    "webex": KnownService("Webex", "webexteams", "NotifyWebexTeams", "https://api.ciscospark.com"),
 }
+_EU_ORIGINS = {"pagerduty": "https://events.eu.pagerduty.com", "opsgenie": "https://api.eu.opsgenie.com"}
 # The URL parameter that holds the incident key, for services that track incidents.
 _INCIDENTS = {"pagerduty": "dedup", "opsgenie": "alias", "jira": "alias"}
 _PRIORITIES = {"critical": "P1", "warning": "P3"}
@@ -66,6 +68,14 @@ def get_service_scheme(url: str) -> str:
     if port not in {None, 443}:
         return ""
     return "workflows" if _TEAMS.fullmatch(host) else _THEIR_OWN.get(host, "") if scheme == "https" else ""
+
+
+def find_service_origin(url: str) -> str:
+    """Return the origin that receives the notifications for a valid service URL."""
+    scheme = get_service_scheme(url)
+    if not SERVICES[scheme].origin or url.lower().startswith("https:"):
+        return f"https://{urlsplit(url).hostname}"
+    return _EU_ORIGINS[scheme] if scheme in _EU_ORIGINS and "region=eu" in url.lower() else SERVICES[scheme].origin
 
 
 def is_pager(url: str) -> bool:

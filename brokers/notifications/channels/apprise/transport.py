@@ -19,7 +19,6 @@ from brokers.notifications.channels.apprise.services import (
     is_pager,
     list_incident_keys,
 )
-from brokers.notifications.channels.apprise.settings import Service, describe_destination
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.outgoing import is_permanent_failure, parse_retry_after
 from brokers.notifications.message import Message
@@ -36,20 +35,20 @@ _OPSGENIE = {"us": "https://api.opsgenie.com/v2/alerts", "eu": "https://api.eu.o
 _JIRA = "https://api.atlassian.com/jsm/ops/integration/v2/alerts"
 
 
-def send_with_apprise(service: Service, message: Message, _key: str) -> str:
+def send_with_apprise(url: str, name: str, message: Message) -> str:
     """Send a notification through Apprise. Raises DeliveryError.
 
     If the notification resolves several incidents, each is closed with its own request. After a partial failure, the
     error's `missing` attribute lists the incidents that are still open.
     """
-    name, incidents = describe_destination(service), list_incident_keys(service.url, message)
+    incidents = list_incident_keys(url, message)
     began = clock.monotonic()
     for done, incident in enumerate(incidents):
         if done and clock.monotonic() - began >= CLOSES_S:
             detail = f"{name} closed {done:,} of {len(incidents):,} incidents. The rest will be closed next."
             raise DeliveryError(detail, missing=incidents[done:])
         try:
-            _send_incident_notification(service, message, incident, name)
+            _send_incident_notification(url, message, incident, name)
         except DeliveryError as error:
             if not done:
                 raise
@@ -57,17 +56,17 @@ def send_with_apprise(service: Service, message: Message, _key: str) -> str:
     return f"{name} accepted the message." if incidents else f"The {name} incident stays open for other alerts."
 
 
-def _send_incident_notification(service: Service, message: Message, incident: str, name: str) -> None:
-    apprise = build_apprise_client(service.url, message, incident)
+def _send_incident_notification(url: str, message: Message, incident: str, name: str) -> None:
+    apprise = build_apprise_client(url, message, incident)
     if apprise is None:
         raise DeliveryError(f"The {name} URL is invalid.", refused=True)
     kind = "success" if message.is_resolved else _TYPES.get(message.severity, "info")
     # Pagers need "success" to close the incident. A chat would show it in green.
-    if any(one.ending for one in message.objects) and not is_pager(service.url):
+    if any(one.ending for one in message.objects) and not is_pager(url):
         kind = "info"
     title, text = _escape_mentions(message.title), _escape_mentions(message.text)
     plugin = apprise[0]
-    match get_service_scheme(service.url):
+    match get_service_scheme(url):
         case "opsgenie" if message.is_resolved and plugin.action == "map":
             _close_opsgenie_or_jira_alert(_OPSGENIE[plugin.region_name], plugin, text, name)
             return

@@ -65,7 +65,7 @@ WHOLE = {
     "dashboard.topology.queries.words:_format_duration": "ms",
 }
 UTC_TIMES = {
-    "brokers.notifications.channels.alertmanager.transport:_format_timestamp": 1000,
+    "brokers.notifications.channels.alertmanager:_format_timestamp": 1000,
     "brokers.notifications.channels.webhook.template:_format_timestamp": 1000,
     "brokers.polling.clock_reset:format_utc_datetime": 60_000,
     "dashboard.core.api.schemas:format_timestamp": 1,
