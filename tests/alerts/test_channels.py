@@ -340,12 +340,12 @@ def test_missing_encryption_key_is_reported(settings: Any) -> None:
     assert services.describe_channel_destination(channel) == "http://127.0.0.1:10"
 
 
-def test_updating_a_channel_clears_its_last_error() -> None:
+def test_updating_a_channel_clears_the_error_of_a_test() -> None:
     channel = services.create_channel("w", "webhook", {"url": "http://127.0.0.1:9/"})
-    Channel.objects.update(last_error="Nobody listens there.", failing_since_ms=1)
+    Channel.objects.update(last_error="Nobody listens there.", last_ms=1)
     channel.refresh_from_db()
     services.update_channel(channel, {"url": "http://127.0.0.1:10/"})
-    assert Channel.objects.filter(last_error="", failing_since_ms=None).exists()
+    assert Channel.objects.get().last_error == ""
 
 
 def test_renaming_a_channel_updates_its_rules() -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from brokers.alerts.models import Attempt, Channel, Notification
 from brokers.core.clock import now_ms
+from brokers.findings.models import SystemProblem
 from brokers.notifications.channels import services
 from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.delivery import (
@@ -21,13 +22,16 @@ from brokers.notifications.delivery import (
     send_test,
 )
 from brokers.notifications.message import Message, deserialize_notification, serialize_notification
+from dashboard.accounts.models import Role
+from dashboard.problems.system.self_check import check_faults
 from tests.alerts.receivers import Mailbox, Receiver, http_receiver, mail_receiver, status
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
-from tests.support.builders import make_broker
+from tests.support.builders import make_broker, make_user
 from tests.support.clock import Clock
 from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
 from tests.support.warren.notifying import queue_notifications
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
 
@@ -183,6 +187,37 @@ def test_rejected_alert_is_resent_when_the_channel_recovers(clock: Clock, receiv
     assert send_test(channel).is_delivered
     deliver_until(channel, clock, clock.now_ms + 60 * MINUTE)
     assert list_titles(receiver) == ["Test from Warren", "Warning: Orders wait (orders on shop)"]
+
+
+def run_minutes(clock: Clock, minutes: int) -> None:
+    """Compose, check the channels and deliver, once a minute."""
+    for _ in range(minutes):
+        clock.now_ms += MINUTE
+        create_due_notifications(clock.now_ms)
+        check_faults(SystemProblem.Kind.CHANNEL, clock.now_ms)
+        for channel in Channel.objects.all():
+            send_due_notifications(channel.pk)
+
+
+@pytest.mark.django_db
+def test_saving_a_failing_channel_announces_no_recovery(clock: Clock, receiver: Receiver) -> None:
+    with http_receiver() as broken:
+        broken.answer = status(500)
+        make_webhook("ops", receiver.url, fallback=True)
+        pager = make_webhook("pager", broken.url)
+        make_alerts(make_rule(notify=["pager"]), make_broker("shop"), "orders")
+        run_minutes(clock, 8)
+        assert list_titles(receiver) == ["Notification channel pager is failing"]
+        admin = signed_in(make_user("ada", Role.ADMINISTRATOR))
+        saved = Page.open(admin, f"/settings/notifications/{pager.pk}").press("Save")
+        assert "is failing until a delivery or test succeeds" in saved.text
+        assert "Failing since" in saved.text
+        run_minutes(clock, 8)
+        assert len(receiver.requests) == 1
+        broken.answer = status(204)
+        assert send_test(pager).is_delivered
+        run_minutes(clock, 3)
+    assert list_titles(receiver)[1:] == ["Resolved: Notification channel pager is failing"]
 
 
 @pytest.mark.django_db

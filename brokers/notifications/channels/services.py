@@ -69,8 +69,11 @@ def repeat_failed_checks(names: Collection[str]) -> None:
 
 def list_channel_warnings(channel: Channel) -> list[str]:
     """Return a warning if an enabled channel's last check or delivery failed."""
-    is_failing = channel.enabled and channel.last_error
-    return [f"The channel “{channel.name}” can’t send. {channel.last_error}"] if is_failing else []
+    if not (channel.enabled and channel.last_error):
+        return []
+    if channel.failing_since_ms and (channel.last_ms or 0) < channel.changed_ms:
+        return [f"The channel “{channel.name}” is failing until a delivery or test succeeds. {channel.last_error}"]
+    return [f"The channel “{channel.name}” can’t send. {channel.last_error}"]
 
 
 def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Settings:
@@ -177,8 +180,9 @@ def _save_channel(
         entered, wrong = parse_settings(KINDS[channel.kind], settings, before)
         problems |= wrong
         channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
-        # Earlier failures don't apply to the new settings.
-        channel.last_error, channel.failing_since_ms = "", None
+        # A failed check or test doesn't apply to the new settings. A failing channel has to deliver first.
+        if channel.failing_since_ms is None:
+            channel.last_error = ""
     if problems:
         raise FormError(problems)
     channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]

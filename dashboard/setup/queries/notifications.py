@@ -33,7 +33,7 @@ def _check_channel(channel: Channel) -> Check:
     if channel.last_error:
         edit = Button("Edit channel", reverse("pages:alert_channel", args=[channel.pk]))
         return Check(channel.last_error, subject=channel.name, buttons=(edit, test))
-    # Saving a channel clears its error, so an earlier attempt may have failed.
+    # Saving a channel clears the error of a failed test.
     if channel.last_ms is None or channel.last_ms < channel.changed_ms:
         return Check("Nothing sent since the channel was saved.", subject=channel.name, buttons=(test,))
     text = f"Last delivery {formats.format_time_of_day(channel.last_ms)}."
