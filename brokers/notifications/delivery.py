@@ -6,6 +6,7 @@ If a worker dies during a delivery, its lease expires and the notification is re
 import logging
 import threading
 import uuid
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -15,7 +16,7 @@ from django.conf import settings
 from django.db import connections, transaction
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
-from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Recipient
+from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient
 from brokers.core import clock, leases
 from brokers.core.clock import DAY_MS
 from brokers.core.leases import Lease
@@ -37,8 +38,6 @@ logger = logging.getLogger(__name__)
 LEASE_MS = 20_000
 FIRST_WAIT_MS, LONGEST_WAIT_MS = 10_000, 900_000
 GIVEN_UP_AFTER_MS = DAY_MS
-# A rejected message will be rejected again unless someone fixes the receiver within minutes.
-MOST_REFUSALS = 6
 # After an outage this long, pending notifications are sent as soon as the channel recovers.
 LONG_FAILURE_MS = 30_000
 CHANNELS_AT_ONCE = 16
@@ -58,11 +57,7 @@ def compute_backoff_ms(tries: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryResult:
-    """The result of one attempt to deliver a notification.
-
-    `missing` lists the recipients to retry after a partial delivery. `again_ms` is the retry delay that the receiver
-    requested, or 0.
-    """
+    """The result of one attempt to deliver a notification. After a failure, it has the fields of `DeliveryError`."""
 
     detail: str
     is_delivered: bool
@@ -130,13 +125,14 @@ def _wait_for_deliveries(**_: object) -> None:
     courier.join(LEASE_MS / 1000)
 
 
-def get_due_notifications() -> QuerySet[Notification]:
+def get_due_notifications(rejected: Collection[int] = ()) -> QuerySet[Notification]:
     """Return the notifications that are ready to send, those with the fewest failed attempts first.
 
     This order keeps a failing notification from blocking the others.
 
     A notification is not ready while an earlier one for the same channel and group is pending. This ensures that
-    "resolved" never arrives before "firing".
+    "resolved" never arrives before "firing". The exceptions are the IDs in `rejected`, which the receiver has just
+    rejected: if it accepts the next notification, it is working, and will never accept those.
     """
     now = clock.now_ms()
     before = Notification.objects.filter(
@@ -144,7 +140,7 @@ def get_due_notifications() -> QuerySet[Notification]:
         group=OuterRef("group"),
         pk__lt=OuterRef("pk"),
         outcome=Outcome.DUE,
-    ).exclude(group="")
+    ).exclude(Q(group="") | Q(pk__in=rejected, next_try_ms__gt=now))
     rows = Notification.objects.filter(
         leases.build_available_lease_filter(now, LEASE_MS), next_try_ms__lte=now, channel__enabled=True
     )
@@ -154,15 +150,16 @@ def get_due_notifications() -> QuerySet[Notification]:
 def send_due_notifications(channel_id: int) -> None:
     """Send a channel's due notifications, stopping if its receiver is unreachable."""
     name = CHANNEL_PART.format(channel_id)
+    send_next = partial(_send_next_notification, channel_id, rejected=set())
     has_more = True
     while has_more:
         with store_part_results():
-            has_more = run_part(name, 0, partial(_send_next_notification, channel_id), default=False, limit_s=60)
+            has_more = run_part(name, 0, send_next, default=False, limit_s=60)
 
 
-def _send_next_notification(channel_id: int) -> bool:
-    """Return whether to continue with the channel's next notification."""
-    due = get_due_notifications().filter(channel_id=channel_id)
+def _send_next_notification(channel_id: int, rejected: set[int]) -> bool:
+    """Return whether to continue with the channel's next notification. Adds this one to `rejected` if it is."""
+    due = get_due_notifications(rejected).filter(channel_id=channel_id)
     row = due.values_list("pk", flat=True).first()
     if row is None:
         record_skip()
@@ -172,8 +169,10 @@ def _send_next_notification(channel_id: int) -> bool:
     )
     if lease is None:
         return True  # another process is sending it
-    notification = Notification.objects.select_related("channel").get(pk=row)
-    return not _deliver_notification(notification, lease).is_unreachable
+    receipt = _deliver_notification(Notification.objects.select_related("channel").get(pk=row), lease)
+    if receipt.is_refused:
+        rejected.add(row)
+    return not receipt.is_unreachable
 
 
 def send_test(channel: Channel) -> DeliveryResult:
@@ -198,10 +197,10 @@ def send_test(channel: Channel) -> DeliveryResult:
     lease = leases.acquire_lease(Notification.objects.filter(pk=notification.pk), LEASE_MS)
     if lease is None:
         raise RuntimeError("A new notification has no lease yet.")
-    return _deliver_notification(notification, lease, once=True)
+    return _deliver_notification(notification, lease)
 
 
-def _deliver_notification(notification: Notification, lease: Lease, *, once: bool = False) -> DeliveryResult:
+def _deliver_notification(notification: Notification, lease: Lease) -> DeliveryResult:
     """Make one delivery attempt and record the result."""
     message = deserialize_notification(notification.message)
     if notification.outcome == Outcome.SENT:
@@ -225,7 +224,7 @@ def _deliver_notification(notification: Notification, lease: Lease, *, once: boo
         # The receiver's response follows the colon. It may quote the exception, and errors are stored and forwarded.
         receipt = replace(receipt, detail=f"{receipt.detail.partition(': ')[0]}. Send a test for details.")
     with transaction.atomic():
-        _record_attempt(notification, lease, receipt, began, once=once)
+        _record_attempt(notification, lease, receipt, began)
     return receipt
 
 
@@ -293,71 +292,70 @@ def _is_current_system_notification(notification: Notification) -> bool:
     return not newer.exists()
 
 
-def _record_attempt(
-    notification: Notification, lease: Lease, receipt: DeliveryResult, began_ms: int, *, once: bool
-) -> None:
-    now, tries = clock.now_ms(), notification.tries + 1
-    is_sent = notification.outcome == Outcome.SENT
-    is_repeated = is_sent and not notification.message.get("recipients")
+def _record_attempt(notification: Notification, lease: Lease, receipt: DeliveryResult, began_ms: int) -> None:
+    now = clock.now_ms()
+    is_repeated = notification.outcome == Outcome.SENT and not notification.message.get("recipients")
     if not (is_repeated and receipt.is_delivered):
-        Attempt.objects.create(
-            notification=notification,
-            at_ms=began_ms,
-            took_ms=max(0, now - began_ms),
-            error="" if receipt.is_delivered else receipt.detail,
-        )
-    channel = Channel.objects.filter(pk=notification.channel_id)
+        error = "" if receipt.is_delivered else receipt.detail
+        notification.attempts.create(at_ms=began_ms, took_ms=max(0, now - began_ms), error=error)
+    if is_repeated and not receipt.is_delivered:
+        lease.release(next_try_ms=now + (receipt.again_ms or FIRST_WAIT_MS))
+    else:
+        lease.release(tries=notification.tries + 1, **_schedule_next_attempt(notification, receipt, now))
+    _reschedule_pending_notifications(notification, receipt, now)
+    _record_channel_status(notification, receipt, began_ms, now)
+    requeue_undelivered_alerts(notification.channel_id)
+
+
+def _schedule_next_attempt(notification: Notification, receipt: DeliveryResult, now: int) -> dict[str, object]:
+    """Return the notification's changed fields."""
     if receipt.is_delivered:
         repeat_ms = KINDS[notification.channel.kind].repeat_ms
         is_system = notification.group.startswith(SYSTEM_GROUP_PREFIX)
         is_channel_problem = is_system and notification.kind == Notification.Kind.CHANNEL
         repeats = repeat_ms and (notification.kind == Notification.Kind.FIRING or is_channel_problem)
-        lease.release(outcome=Outcome.SENT, tries=tries, next_try_ms=now + repeat_ms if repeats else None)
-        _retry_notifications_after_outage(notification.channel_id, now)
+        return {"outcome": Outcome.SENT, "next_try_ms": now + repeat_ms if repeats else None}
+    if notification.kind == Notification.Kind.TEST or now - notification.created_ms >= GIVEN_UP_AFTER_MS:
+        has_reached_anyone = notification.outcome == Outcome.SENT or receipt.missing
+        return {"outcome": Outcome.SENT if has_reached_anyone else Outcome.GIVEN_UP, "next_try_ms": None}
+    again_ms = now + (receipt.again_ms or compute_backoff_ms(notification.tries + 1))
+    if receipt.missing:
+        # Mark it as sent so that later notifications aren't blocked.
+        message = {**notification.message, "recipients": list(receipt.missing)}
+        return {"outcome": Outcome.SENT, "message": message, "next_try_ms": again_ms}
+    return {"next_try_ms": again_ms}
+
+
+def _reschedule_pending_notifications(notification: Notification, receipt: DeliveryResult, now: int) -> None:
+    """Apply what an attempt has shown about the receiver to the channel's other notifications."""
+    pending = Notification.objects.filter(
+        leases.build_available_lease_filter(now, LEASE_MS), channel=notification.channel_id, outcome=Outcome.DUE
+    )
+    if receipt.is_unreachable:
+        pending.filter(next_try_ms__lte=now).update(next_try_ms=now + (receipt.again_ms or FIRST_WAIT_MS))
+        pending.filter(created_ms__lte=now - GIVEN_UP_AFTER_MS).update(outcome=Outcome.GIVEN_UP, next_try_ms=None)
+    elif notification.group and not receipt.is_refused:
+        # These were rejected, and would now arrive out of order.
+        overtaken = pending.filter(group=notification.group, pk__lt=notification.pk)
+        overtaken.update(outcome=Outcome.GIVEN_UP, next_try_ms=None)
+    if receipt.is_delivered:
+        pending.filter(channel__failing_since_ms__lte=now - LONG_FAILURE_MS, next_try_ms__gt=now).update(
+            next_try_ms=now
+        )
+
+
+def _record_channel_status(notification: Notification, receipt: DeliveryResult, began_ms: int, now: int) -> None:
+    channel = Channel.objects.filter(pk=notification.channel_id)
+    if receipt.is_delivered:
         channel.update(last_ms=now, last_error="", failing_since_ms=None)
-        # Otherwise, two channels that reject the same alert would report each other's failures forever.
-        if not (is_repeated or is_system or notification.kind == Notification.Kind.CHANNEL):
-            requeue_undelivered_alerts(notification.channel_id)
         return
+    if receipt.is_refused and compute_backoff_ms(notification.tries + 1) == LONGEST_WAIT_MS:
+        # A channel that accepts everything else would otherwise be reported as failing and recovered all day.
+        channel = channel.exclude(failing_since_ms=None)
     channel.update(last_ms=now, last_error=receipt.detail)
     # A failed test loses no alert, and the user who sent it sees the error.
     if notification.kind != Notification.Kind.TEST:
         channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)
-    again_ms = now + (receipt.again_ms or compute_backoff_ms(1 if is_repeated else tries))
-    if is_repeated:
-        lease.release(next_try_ms=again_ms)
-    elif once or (receipt.is_refused and tries >= MOST_REFUSALS) or now - notification.created_ms >= GIVEN_UP_AFTER_MS:
-        outcome = Outcome.SENT if is_sent or receipt.missing else Outcome.GIVEN_UP
-        lease.release(outcome=outcome, tries=tries, next_try_ms=None)
-    elif receipt.missing:
-        # Mark it as sent so that later notifications aren't blocked.
-        message = {**notification.message, "recipients": list(receipt.missing)}
-        lease.release(outcome=Outcome.SENT, message=message, tries=tries, next_try_ms=again_ms)
-    else:
-        lease.release(tries=tries, next_try_ms=again_ms)
-    if receipt.is_unreachable:
-        _postpone_due_notifications(notification.channel_id, now, receipt.again_ms or FIRST_WAIT_MS)
-
-
-def _postpone_due_notifications(channel_id: int, now: int, pause_ms: int) -> None:
-    """Postpone the notifications of an unreachable channel by `pause_ms`.
-
-    Notifications that are more than a day old are canceled instead. A new notification is scheduled for any of their
-    alerts that are still firing.
-    """
-    others = Notification.objects.filter(
-        leases.build_available_lease_filter(now, LEASE_MS), channel=channel_id, outcome=Outcome.DUE
-    )
-    others.filter(next_try_ms__lte=now).update(next_try_ms=now + pause_ms)
-    others.filter(created_ms__lte=now - GIVEN_UP_AFTER_MS).update(outcome=Outcome.GIVEN_UP, next_try_ms=None)
-    requeue_undelivered_alerts(channel_id, now - GIVEN_UP_AFTER_MS)
-
-
-def _retry_notifications_after_outage(channel_id: int, now: int) -> None:
-    """Schedule a channel's pending notifications for immediate retry after a long outage has ended."""
-    if Channel.objects.filter(pk=channel_id, failing_since_ms__lte=now - LONG_FAILURE_MS).exists():
-        waiting = Notification.objects.filter(channel=channel_id, outcome=Outcome.DUE, next_try_ms__gt=now)
-        waiting.update(next_try_ms=now)
 
 
 def generate_notification_key() -> str:

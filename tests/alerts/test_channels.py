@@ -176,7 +176,7 @@ def test_webhook_does_not_follow_redirects() -> None:
         receiver.answer = status(302, Location=other.url)
         tried = attempt_delivery(make_webhook(url=receiver.url), MESSAGE, KEY)
         assert other.requests == []
-    assert tried.is_refused
+    assert not tried.is_delivered
     where = f"127.0.0.1:{receiver.port} returned 302 Found: the URL redirects to http://127.0.0.1:{other.port}."
     assert tried.detail == f"{where} Enter the final URL instead."
 
@@ -187,7 +187,7 @@ def test_private_networks_are_blocked_unless_allowed(kind: str, settings: Any) -
     with http_receiver() as receiver:
         given = {**MAIL, "port": receiver.port} if kind == "email" else {"url": receiver.url.partition("?")[0]}
         tried = attempt_delivery(services.create_channel("x", kind, given), MESSAGE, KEY)
-    assert tried.is_refused
+    assert not tried.is_delivered
     assert tried.detail.startswith("Nothing was sent to 127.0.0.1: 127.0.0.1 is an address of the machine that runs")
     assert receiver.requests == []
 

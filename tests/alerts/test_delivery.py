@@ -2,7 +2,7 @@
 
 import itertools
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from email import message_from_bytes
 from http.server import BaseHTTPRequestHandler
 from typing import Any
@@ -130,23 +130,22 @@ def test_rejected_notification_does_not_block_others(clock: Clock, receiver: Rec
         clock.now_ms = bad.next_try_ms or 0
         send_due_notifications(channel.pk)
         bad.refresh_from_db()
-    assert clock.now_ms - NOW < 10 * MINUTE
+    assert 24 * 60 <= (clock.now_ms - NOW) // MINUTE < 24 * 60 + 16
     good.refresh_from_db()
-    assert (bad.outcome, bad.tries, good.outcome) == (Outcome.GIVEN_UP, 6, Outcome.SENT)
+    assert (bad.outcome, good.outcome) == (Outcome.GIVEN_UP, Outcome.SENT)
 
 
 @pytest.mark.django_db
 def test_delivery_honors_the_retry_after_header(clock: Clock, receiver: Receiver) -> None:
     channel, tried_at = make_webhook(url=receiver.url), []
     one = notify(channel, "m")
-    while one.outcome == Outcome.DUE:
+    while len(tried_at) < 6:
         receiver.answer = status(429, **{"Retry-After": "3"}) if len(tried_at) < 4 else status(403)
         clock.now_ms = one.next_try_ms or 0
         tried_at.append((clock.now_ms - NOW) // SECOND)
         send_due_notifications(channel.pk)
         one.refresh_from_db()
     assert tried_at == [0, 3, 6, 9, 12, 172]
-    assert one.outcome == Outcome.GIVEN_UP
 
 
 def deliver_until(channel: Channel, clock: Clock, until_ms: int) -> None:
@@ -172,21 +171,6 @@ def test_firing_alert_is_resent_after_long_channel_outage(clock: Clock) -> None:
     with http_receiver(port) as receiver:
         deliver_until(channel, clock, clock.now_ms + 20 * MINUTE)
         assert list_titles(receiver) == ["Warning: Orders wait (orders on shop)"]
-
-
-@pytest.mark.django_db
-def test_rejected_alert_is_resent_when_the_channel_recovers(clock: Clock, receiver: Receiver) -> None:
-    receiver.answer = status(400)
-    channel = make_webhook(url=receiver.url, fallback=True)
-    make_alerts(make_rule("Orders wait"), make_broker("shop"), "orders")
-    clock.now_ms = NOW + MINUTE
-    deliver_until(channel, clock, NOW + 60 * MINUTE)
-    assert len(receiver.requests) == 6
-    receiver.requests.clear()
-    receiver.answer = status(204)
-    assert send_test(channel).is_delivered
-    deliver_until(channel, clock, clock.now_ms + 60 * MINUTE)
-    assert list_titles(receiver) == ["Test from Warren", "Warning: Orders wait (orders on shop)"]
 
 
 def run_minutes(clock: Clock, minutes: int) -> None:
@@ -217,7 +201,63 @@ def test_saving_a_failing_channel_announces_no_recovery(clock: Clock, receiver: 
         broken.answer = status(204)
         assert send_test(pager).is_delivered
         run_minutes(clock, 3)
-    assert list_titles(receiver)[1:] == ["Resolved: Notification channel pager is failing"]
+    assert list_titles(receiver)[1:] == ["Resolved: Notification channel pager is failing (Warren)"]
+
+
+def record_accepted(receiver: Receiver, is_rejected: Callable[[Any], bool], code: int = 400) -> list[str]:
+    """Return a list that collects the titles of the payloads that the receiver accepts."""
+    accepted = []
+
+    def answer(handler: BaseHTTPRequestHandler) -> None:
+        payload = receiver.requests[-1].json
+        if is_rejected(payload):
+            status(code)(handler)
+        else:
+            accepted.append(payload["title"])
+            status(204)(handler)
+
+    receiver.answer = answer
+    return accepted
+
+
+@pytest.mark.django_db
+def test_notifications_arrive_in_order_after_an_hour_of_404(clock: Clock, receiver: Receiver) -> None:
+    accepted = record_accepted(receiver, lambda _: clock.now_ms < NOW + 60 * MINUTE, 404)
+    make_webhook(url=receiver.url, fallback=True)
+    alerts = make_alerts(make_rule("Orders wait"), make_broker("shop"), "orders")
+    run_minutes(clock, 20)
+    end_alerts(*alerts, at_ms=clock.now_ms)
+    run_minutes(clock, 56)
+    assert accepted == ["Warning: Orders wait (orders on shop)", "Resolved: Orders wait (orders on shop)"]
+
+
+@pytest.mark.django_db
+def test_rejected_notification_gives_way_to_its_resolution(clock: Clock, receiver: Receiver) -> None:
+    accepted = record_accepted(receiver, lambda payload: payload["status"] == "firing")
+    make_webhook(url=receiver.url, fallback=True)
+    alerts = make_alerts(make_rule("Orders wait"), make_broker("shop"), "orders")
+    run_minutes(clock, 30)
+    end_alerts(*alerts, at_ms=clock.now_ms)
+    run_minutes(clock, 16)
+    assert accepted == ["Resolved: Orders wait (orders on shop)"]
+    receiver.requests.clear()
+    run_minutes(clock, 16)
+    assert receiver.requests == []
+
+
+@pytest.mark.django_db
+def test_channels_that_reject_one_alert_stop_reporting_each_other(clock: Clock, receiver: Receiver) -> None:
+    accepted = record_accepted(receiver, lambda payload: payload["rule"] == "Orders wait")
+    channels = [make_webhook(name, receiver.url, fallback=True) for name in ("first", "second")]
+    make_alerts(make_rule("Orders wait"), make_broker("shop"), "orders")
+    for channel in channels:
+        run_minutes(clock, 15)
+        assert send_test(channel).is_delivered
+    run_minutes(clock, 10)
+    accepted.clear()
+    run_minutes(clock, 35)
+    assert accepted == []
+    assert not Channel.objects.exclude(failing_since_ms=None).exists()
 
 
 @pytest.mark.django_db
@@ -289,6 +329,18 @@ def test_email_is_retried_only_for_failed_recipients(clock: Clock, mailbox: Mail
     channel.refresh_from_db()
     assert (channel.last_error, channel.failing_since_ms) == ("", None)
     assert not Notification.objects.exclude(next_try_ms=None).exists()
+
+
+@pytest.mark.django_db
+def test_recipient_is_not_retried_after_a_permanent_refusal(clock: Clock, mailbox: Mailbox) -> None:
+    make_mail(mailbox)
+    make_alerts(make_rule(), make_broker("shop"), "orders")
+    for reply in ("450 Greylisted", "550 No such user"):
+        mailbox.refuse["bob@b"] = reply
+        run_minutes(clock, 1)
+    mailbox.refuse.clear()
+    run_minutes(clock, 2)
+    assert [one.rcpt_tos for one in mailbox.mails] == [["ann@a"]]
 
 
 @pytest.mark.django_db

@@ -163,27 +163,21 @@ def test_only_open_alerts_that_the_channel_missed_are_requeued(outbox):
     outbox.fire(outbox.add(outcome="sent"))
     requeued = Recipient.objects.filter(due_ms=NOW).order_by("pk")
     requeue_undelivered_alerts(make_webhook("other").pk)
-    requeue_undelivered_alerts(outbox.channel.pk, NOW - 1)
     assert not requeued.exists()
-    requeue_undelivered_alerts(outbox.channel.pk, NOW)
+    requeue_undelivered_alerts(outbox.channel.pk)
     assert list(requeued.values_list("pk", "sent_ms")) == [(lost.pk, None), (reminded.pk, NOW)]
 
 
 def test_outage_requeues_an_alert_only_after_a_day(outbox):
     old = outbox.fire(outbox.add(created_ms=DAY_AGO))
-    outbox.fire(outbox.add(outcome="given_up"))
+    outbox.fire(outbox.add(group="mails", created_ms=DAY_AGO + 1))
     outbox.deliver(DeliveryError("Down."))
     assert Recipient.objects.get(sent_ms=None) == old
 
 
-def test_channel_warning_or_repeat_does_not_requeue_a_rejected_alert(outbox):
-    rejected = outbox.fire(outbox.add(outcome="given_up", created_ms=NOW - 1, next_try_ms=None))
-    outbox.fire(outbox.add(outcome="sent"))
-    outbox.add(kind="channel")
-    assert len(outbox.deliver()) == 2
-    assert not Recipient.objects.filter(sent_ms=None).exists()
-    outbox.add()
-    outbox.deliver()
+def test_alert_that_was_rejected_for_a_day_is_requeued(outbox):
+    rejected = outbox.fire(outbox.add(created_ms=DAY_AGO))
+    outbox.deliver(DeliveryError("Not found.", refused=True))
     assert Recipient.objects.get(sent_ms=None) == rejected
 
 

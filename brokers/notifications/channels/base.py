@@ -1,6 +1,7 @@
 """Base classes shared by all channel types."""
 
 from collections.abc import Hashable
+from dataclasses import KW_ONLY, dataclass
 from typing import Annotated, ClassVar
 
 import msgspec
@@ -21,21 +22,19 @@ Authorities = Annotated[
 ]
 
 
+@dataclass(eq=False)
 class DeliveryError(Exception):
-    """A notification was not delivered.
+    """A notification was not delivered."""
 
-    - `detail`: the error message. Users see it, so it must not contain secrets.
-    - `refused`: whether retrying is pointless.
-    - `missing`: the recipients to retry after a partial delivery.
-    - `again_ms`: the retry delay that the receiver requested, or 0.
-    """
-
-    def __init__(self, detail: str, *, refused: bool = False, missing: tuple[str, ...] = (), again_ms: int = 0) -> None:
-        super().__init__(detail)
-        self.detail = detail
-        self.refused = refused
-        self.missing = missing
-        self.again_ms = again_ms
+    # Users see this error message, so it must not contain secrets.
+    detail: str
+    _: KW_ONLY
+    # The receiver rejected this message, but may accept others.
+    refused: bool = False
+    # The recipients to retry after a partial delivery.
+    missing: tuple[str, ...] = ()
+    # The retry delay that the receiver requested, or 0.
+    again_ms: int = 0
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):

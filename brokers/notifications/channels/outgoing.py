@@ -20,7 +20,7 @@ from brokers.core.outbound_proxy.config import get_proxy_for
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.receiver_guard import ReceiverGuard
 from brokers.rabbitmq.endpoint import format_host_port
-from brokers.rabbitmq.errors import BadEndpointError, BrokerError, truncate_as_single_line
+from brokers.rabbitmq.errors import BrokerError, truncate_as_single_line
 from brokers.rabbitmq.http.deadline_sockets import CALL, TooLargeError, connect_socket, resolve_host
 from brokers.rabbitmq.http.network_errors import translate_network_error
 from brokers.rabbitmq.http.session import Limits, Session
@@ -116,7 +116,7 @@ def _open_session(tls: str | ssl.SSLContext, *, is_from_settings: bool) -> Itera
         with Session(LIMITS, get_tls_context=get_tls_context, guard=ReceiverGuard(is_from_settings)) as session:
             yield session
     except BrokerError as error:
-        raise DeliveryError(error.detail, refused=isinstance(error, BadEndpointError)) from error
+        raise DeliveryError(error.detail) from error
 
 
 def summarize_response_or_raise(url: str, answer: ReceiverResponse, *, allow_web_page: bool = False) -> str:
@@ -135,16 +135,14 @@ def summarize_response_or_raise(url: str, answer: ReceiverResponse, *, allow_web
     if 300 <= answer.status < 400:
         target = urlsplit(answer.location)
         place = f" to {truncate_as_single_line(f'{target.scheme}://{target.netloc}', 100)}" if target.netloc else ""
-        raise DeliveryError(f"{summary}: the URL redirects{place}. Enter the final URL instead.", refused=True)
+        raise DeliveryError(f"{summary}: the URL redirects{place}. Enter the final URL instead.")
     detail = f"{summary}{f': {answer.text}' if answer.text and not answer.is_web_page else '.'}"
-    raise DeliveryError(
-        detail, refused=is_permanent_failure(answer.status), again_ms=parse_retry_after(answer.retry_after)
-    )
+    raise DeliveryError(detail, refused=is_rejection(answer.status), again_ms=parse_retry_after(answer.retry_after))
 
 
-def is_permanent_failure(status: int) -> bool:
-    """Return whether an HTTP status means that retrying won't help."""
-    return 300 <= status < 500 and status not in {408, 425, 429}
+def is_rejection(status: int) -> bool:
+    """Return whether an HTTP status can concern only this request, and not the receiver's availability."""
+    return 400 <= status < 500 and status not in {408, 425, 429}
 
 
 def parse_retry_after(retry_after: str) -> int:

@@ -23,7 +23,7 @@ class ReceiverGuard:
         allowed = [address for address, why in zip(addresses, refusals, strict=True) if not why]
         if not allowed:
             reason = next(iter(refusals), "the hostname does not resolve.")
-            raise DeliveryError(f"Nothing was sent to {host}: {reason}", refused=True)
+            raise DeliveryError(f"Nothing was sent to {host}: {reason}")
         return allowed
 
     def check_proxied_url(self, url: str, addresses: list[str], proxy: OutboundProxy) -> None:
@@ -31,7 +31,7 @@ class ReceiverGuard:
         host = parts.hostname or ""
         for address in addresses:
             if reason := explain_why_address_is_blocked(address, settings.WARREN_NOTIFY_NETWORKS, addresses):
-                raise DeliveryError(f"Nothing was sent to {host}: {reason}", refused=True)
+                raise DeliveryError(f"Nothing was sent to {host}: {reason}")
         if self.is_from_settings or host in proxy.trusted_domains:
             return
         # The proxy could get a different DNS response, but an internal service has no certificate for the name.
@@ -40,6 +40,5 @@ class ReceiverGuard:
             setting = f"{TRUSTED_DOMAINS}={proxy.trusted_domains.format_with(host)}"
             raise DeliveryError(
                 f"Nothing was sent to {host}: the proxy could connect to a private address, because {reason}. "
-                f"To allow this host, set {setting} and restart Warren.",
-                refused=bool(addresses),
+                f"To allow this host, set {setting} and restart Warren."
             )

@@ -109,16 +109,11 @@ def delete_channel(channel: Channel) -> None:
     channel.delete()
 
 
-def requeue_undelivered_alerts(channel_id: int, sent_by_ms: int | None = None) -> None:
-    """Schedule new notifications for the open problems that this channel failed to deliver.
-
-    If `sent_by_ms` is given, only notifications created up to that time are considered.
-    """
+def requeue_undelivered_alerts(channel_id: int) -> None:
+    """Schedule new notifications for the open problems whose notification to this channel was given up."""
     rows = Recipient.objects.filter(
         channel=channel_id, closed_ms=None, ended_ms=None, notification__outcome=Notification.Outcome.GIVEN_UP
     ).exclude(alert__state=AlertPhase.ENDED)
-    if sent_by_ms is not None:
-        rows = rows.filter(sent_ms__lte=sent_by_ms)
     again = {"due_ms": F("sent_ms"), "notification": None}
     rows.filter(first_sent_ms=F("sent_ms")).update(**again, sent_ms=None, first_sent_ms=None, incidents=[])
     # The rest missed only a reminder, so they still need the resolution.
@@ -160,6 +155,21 @@ def _rename_channel_in_rules(before: str, now: str) -> None:
             )
 
 
+def _apply_settings(channel: Channel, settings: Mapping[str, object]) -> dict[str, str]:
+    """Encrypt the submitted settings into the channel, and return their errors."""
+    try:
+        before = decrypt_settings(channel) if channel.sealed else None
+    except DeliveryError:
+        # The encryption key is lost, so the user must enter all settings again.
+        before = None
+    entered, errors = parse_settings(KINDS[channel.kind], settings, before)
+    channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
+    # A failed check or test doesn't apply to the new settings. A failing channel has to deliver first.
+    if channel.failing_since_ms is None:
+        channel.last_error = ""
+    return errors
+
+
 def _save_channel(
     channel: Channel, columns: Mapping[str, object], settings: Mapping[str, object] | None, by_whom: str
 ) -> Channel:
@@ -172,17 +182,7 @@ def _save_channel(
     if channel.least not in ALERT_SEVERITIES:
         problems["least"] = f"Enter one of {', '.join(ALERT_SEVERITIES)}."
     if settings is not None:
-        try:
-            before = decrypt_settings(channel) if channel.sealed else None
-        except DeliveryError:
-            # The encryption key is lost, so the user must enter all settings again.
-            before = None
-        entered, wrong = parse_settings(KINDS[channel.kind], settings, before)
-        problems |= wrong
-        channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
-        # A failed check or test doesn't apply to the new settings. A failing channel has to deliver first.
-        if channel.failing_since_ms is None:
-            channel.last_error = ""
+        problems |= _apply_settings(channel, settings)
     if problems:
         raise FormError(problems)
     channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]

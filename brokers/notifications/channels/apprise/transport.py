@@ -20,7 +20,7 @@ from brokers.notifications.channels.apprise.services import (
     list_incident_keys,
 )
 from brokers.notifications.channels.base import DeliveryError
-from brokers.notifications.channels.outgoing import is_permanent_failure, parse_retry_after
+from brokers.notifications.channels.outgoing import is_rejection, parse_retry_after
 from brokers.notifications.message import Message
 from brokers.notifications.text.shortening import iter_shorter_texts
 from brokers.rabbitmq.errors import BrokerError, truncate_as_single_line
@@ -59,7 +59,7 @@ def send_with_apprise(url: str, name: str, message: Message) -> str:
 def _send_incident_notification(url: str, message: Message, incident: str, name: str) -> None:
     apprise = build_apprise_client(url, message, incident)
     if apprise is None:
-        raise DeliveryError(f"The {name} URL is invalid.", refused=True)
+        raise DeliveryError(f"The {name} URL is invalid.")
     kind = "success" if message.is_resolved else _TYPES.get(message.severity, "info")
     # Pagers need "success" to close the incident. A chat would show it in green.
     if any(one.ending for one in message.objects) and not is_pager(url):
@@ -126,7 +126,7 @@ def _build_delivery_error(name: str, result: Any, responses: list[requests.Respo
     code = re.search(r"error=(\d{3})", log)
     return DeliveryError(
         f"{name} did not accept the message: {truncate_as_single_line(log, 400) or 'Apprise gave no reason.'}",
-        refused=code is not None and is_permanent_failure(int(code[1])),
+        refused=code is not None and is_rejection(int(code[1])),
         again_ms=again_ms,
     )
 
@@ -154,7 +154,7 @@ def _close_opsgenie_or_jira_alert(alerts_url: str, plugin: Any, note: str, name:
     if answer.status_code >= 300:
         raise DeliveryError(
             f"{name} did not close the alert (HTTP {answer.status_code}).",
-            refused=is_permanent_failure(answer.status_code),
+            refused=is_rejection(answer.status_code),
             again_ms=parse_retry_after(answer.headers.get("Retry-After", "")),
         )
 

@@ -105,6 +105,8 @@ class Email(Settings, frozen=True, kw_only=True):
                 refused = client.send_message(self._build_email(message, key), to_addrs=to)
         except DeliveryError as error:
             if message.recipients and isinstance(error.__cause__, smtplib.SMTPRecipientsRefused):
+                if error.refused:
+                    return error.detail  # as in the first attempt, only temporary refusals are retried
                 error.missing = to
             raise
         if not refused:
