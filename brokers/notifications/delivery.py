@@ -13,7 +13,7 @@ from functools import partial
 import msgspec
 from celery.signals import worker_shutdown
 from django.conf import settings
-from django.db import connections, transaction
+from django.db import OperationalError, connections, transaction
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient
@@ -24,7 +24,7 @@ from brokers.findings.system import SYSTEM_GROUP_PREFIX
 from brokers.jobs.periodic import calls
 from brokers.jobs.periodic.parts import record_skip, run_part, store_part_results
 from brokers.messages.index.upkeep import ScanOutdatedError
-from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.base import ON_WAIT, DeliveryError
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import decrypt_settings, requeue_undelivered_alerts
 from brokers.notifications.message import Message, deserialize_notification, simplify_message
@@ -34,7 +34,7 @@ from brokers.problems.optional_text import OptionalText
 
 logger = logging.getLogger(__name__)
 
-# An attempt takes at most 10 s. If a worker dies, another one retries after this long.
+# A request takes at most 10 s, or else renews the lease. If a worker dies, another one retries after this long.
 LEASE_MS = 20_000
 FIRST_WAIT_MS, LONGEST_WAIT_MS = 10_000, 900_000
 GIVEN_UP_AFTER_MS = DAY_MS
@@ -64,6 +64,7 @@ class DeliveryResult:
     is_refused: bool = False
     missing: tuple[str, ...] = ()
     again_ms: int = 0
+    is_unconfirmed: bool = False
 
     @property
     def is_unreachable(self) -> bool:
@@ -176,7 +177,7 @@ def _send_next_notification(channel_id: int, rejected: set[int]) -> bool:
 
 
 def send_test(channel: Channel) -> DeliveryResult:
-    """Send a test notification without retries and return the result. Takes up to ten seconds."""
+    """Send a test notification without retries and return the result. Takes up to 10 s, or 40 s for email."""
     now = clock.now_ms()
     message = Message(
         status=Notification.Kind.TEST.value,
@@ -219,13 +220,25 @@ def _deliver_notification(notification: Notification, lease: Lease) -> DeliveryR
         elif abs(began - notification.created_ms) < _MASKING_WAIT_MS:
             lease.release(next_try_ms=began + _MASKING_RETRY_MS)
             return DeliveryResult(added.detail, is_delivered=False)
-    receipt = attempt_delivery(notification.channel, message, notification.key)
+    with ON_WAIT.set(partial(_extend_limits, lease)):
+        receipt = attempt_delivery(notification.channel, message, notification.key)
     if any(subject.exception for subject in message.objects) and ": " in receipt.detail:
         # The receiver's response follows the colon. It may quote the exception, and errors are stored and forwarded.
         receipt = replace(receipt, detail=f"{receipt.detail.partition(': ')[0]}. Send a test for details.")
     with transaction.atomic():
         _record_attempt(notification, lease, receipt, began)
     return receipt
+
+
+def _extend_limits(lease: Lease, seconds: float) -> None:
+    """Keep other threads from sending the same notification while this one waits for a slow receiver."""
+    if stack := calls.get_stack():
+        stack[-1].limit_s += seconds
+    try:
+        lease.renew()
+    except OperationalError as error:
+        # Failing would send the message again, and the next renewal is still in time.
+        logger.warning("Could not renew the lease of a notification: %s", error)
 
 
 def _try_adding_exceptions(message: Message) -> Message | ScanOutdatedError:
@@ -260,6 +273,7 @@ def _send_message(channel: Channel, message: Message, key: str) -> DeliveryResul
             is_refused=error.refused,
             missing=error.missing,
             again_ms=error.again_ms,
+            is_unconfirmed=error.unconfirmed,
         )
 
 
@@ -315,6 +329,9 @@ def _schedule_next_attempt(notification: Notification, receipt: DeliveryResult, 
         is_channel_problem = is_system and notification.kind == Notification.Kind.CHANNEL
         repeats = repeat_ms and (notification.kind == Notification.Kind.FIRING or is_channel_problem)
         return {"outcome": Outcome.SENT, "next_try_ms": now + repeat_ms if repeats else None}
+    # The attempts include this one. After two copies, the message has probably arrived.
+    if receipt.is_unconfirmed and notification.attempts.filter(error=receipt.detail).count() > 1:
+        return {"outcome": Outcome.SENT, "next_try_ms": None}
     if notification.kind == Notification.Kind.TEST or now - notification.created_ms >= GIVEN_UP_AFTER_MS:
         has_reached_anyone = notification.outcome == Outcome.SENT or receipt.missing
         return {"outcome": Outcome.SENT if has_reached_anyone else Outcome.GIVEN_UP, "next_try_ms": None}

@@ -1,5 +1,6 @@
 """HTTP and SMTP servers on 127.0.0.1 that record notifications."""
 
+import asyncio
 import json
 import ssl
 import threading
@@ -94,6 +95,8 @@ class Mailbox:
     port: int = 0
     mails: list[Envelope] = field(default_factory=list)
     refuse: dict[str, str] = field(default_factory=dict)
+    # While this returns True, the reply to a stored message is delayed.
+    is_scanning: Callable[[], bool] = lambda: False
 
     async def handle_RCPT(self, _server: Any, _session: Any, envelope: Envelope, address: str, _: Any) -> str:  # noqa: N802
         if address in self.refuse:
@@ -103,6 +106,8 @@ class Mailbox:
 
     async def handle_DATA(self, _server: Any, _session: Any, envelope: Envelope) -> str:  # noqa: N802
         self.mails.append(envelope)
+        while self.is_scanning():  # noqa: ASYNC110 - other threads change the condition
+            await asyncio.sleep(0.01)
         return "250 Taken"
 
 

@@ -1,6 +1,7 @@
 """Base classes shared by all channel types."""
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
+from contextvars import ContextVar
 from dataclasses import KW_ONLY, dataclass
 from typing import Annotated, ClassVar
 
@@ -21,6 +22,9 @@ Authorities = Annotated[
     ),
 ]
 
+# A channel that waits beyond the request timeout calls this before each wait, with its length in seconds.
+ON_WAIT: ContextVar[Callable[[float], None]] = ContextVar("on_wait", default=lambda _: None)
+
 
 @dataclass(eq=False)
 class DeliveryError(Exception):
@@ -35,6 +39,8 @@ class DeliveryError(Exception):
     missing: tuple[str, ...] = ()
     # The retry delay that the receiver requested, or 0.
     again_ms: int = 0
+    # The receiver got the whole message but didn't reply, so a retry may duplicate it.
+    unconfirmed: bool = False
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):

@@ -42,13 +42,17 @@ def enforce_request_limits(url: str) -> Iterator[None]:
     `url` is only used in error messages.
     """
     began = clock.monotonic()
-    CALL.begin(LIMITS.read, LIMITS.total, LIMITS.max_bytes)
+    restart_request_limits()
     try:
         yield
     except TooLargeError:
         raise DeliveryError(f"The response is larger than {LIMITS.max_bytes // 1024} kB.") from None
     except OSError as error:
         raise DeliveryError(translate_network_error(error, url, clock.monotonic() - began).detail) from error
+
+
+def restart_request_limits() -> None:
+    CALL.begin(LIMITS.read, LIMITS.total, LIMITS.max_bytes)
 
 
 def open_socket(host: str, port: int) -> socket.socket:

@@ -116,7 +116,7 @@ def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
     summary="Send a test notification",
 )
 def test_channel(request: HttpRequest, channel_id: int) -> ChannelTest:
-    """Send a test notification and return the result. This can take up to 10 seconds."""
+    """Send a test notification and return the result. This can take 10 seconds, or 40 for email."""
     attempt = acting.send_test_notification(get_api_actor(request), _get_channel_or_404(request, channel_id))
     return ChannelTest(delivered=attempt.is_delivered, says=attempt.detail, has_link=bool(load_link_origin()))
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from brokers.alerts.models import Notification
 from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
@@ -39,6 +40,9 @@ def is_delivery_stalled(tasks: Sequence[TaskHealth], now_ms: int) -> bool:
     """Return whether a channel has an overdue notification, no recent attempt, and no error that explains this."""
     cutoff_ms = now_ms - DELIVERY_LATE_MS
     overdue = get_due_notifications().filter(next_try_ms__lt=cutoff_ms).exclude(channel__last_ms__gte=cutoff_ms)
+    # A slow mail server can keep a channel busy for longer than the cutoff.
+    sending = Notification.objects.filter(next_try_ms__lte=now_ms, claimed_until_ms__gt=now_ms)
+    overdue = overdue.exclude(channel__in=sending.values("channel"))
     parts = {CHANNEL_PART.format(pk) for pk in overdue.order_by().values_list("channel_id", flat=True).distinct()}
     failing = {task.name for task in tasks if task.is_failing}
     return bool(parts - failing) and DELIVER.label not in failing

@@ -27,6 +27,10 @@ from brokers.rabbitmq.http.tls import create_verifying_tls_context
 PORTS = {"starttls": 587, "tls": 465, "none": 25}
 MOST_RECIPIENTS = 50
 _HOST = re.compile(r"[A-Za-z0-9._:\[\]-]+|[^\x00-\x7f\s]+")
+# A server may scan a message before it replies. RFC 5321, section 4.5.3.2.6, asks clients to wait 10 minutes.
+REPLY_S = 600
+# A user is waiting for the page.
+TEST_REPLY_S = 30
 _TITLE_MOST = 200
 _OK, _SECURITY_REQUIRED = 250, 530
 # Encode non-ASCII text, because not every server accepts 8-bit messages.
@@ -102,6 +106,7 @@ class Email(Settings, frozen=True, kw_only=True):
             return "The recipients who missed this message have been removed from the channel."
         try:
             with self._connect() as client:
+                client.reply_s = TEST_REPLY_S if message.status == "test" else REPLY_S
                 refused = client.send_message(self._build_email(message, key), to_addrs=to)
         except DeliveryError as error:
             if message.recipients and isinstance(error.__cause__, smtplib.SMTPRecipientsRefused):

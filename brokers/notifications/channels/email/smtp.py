@@ -1,19 +1,30 @@
 """An SMTP client that only connects to allowed IP addresses, and the error messages for its failures."""
 
+import selectors
 import smtplib
 import socket
 import ssl
 from base64 import b64encode
+from typing import cast, override
 
-from brokers.notifications.channels.base import DeliveryError
-from brokers.notifications.channels.outgoing import open_socket
+from brokers.notifications.channels.base import ON_WAIT, DeliveryError
+from brokers.notifications.channels.outgoing import open_socket, restart_request_limits
 from brokers.rabbitmq.errors import truncate_as_single_line
 
-_CONTINUE, _AUTHENTICATED = 334, 235
+_CONTINUE, _AUTHENTICATED, _START_MESSAGE = 334, 235, 354
+WAIT_S = 5
+
+
+class UnconfirmedError(smtplib.SMTPException):
+    """The server got the whole message, but didn't reply in time."""
 
 
 class GuardedSMTP(smtplib.SMTP):
     """Connects when it is created, with implicit TLS if `tls` is given. Use it inside `enforce_request_limits`."""
+
+    # How long to wait for the reply to a message.
+    reply_s: float = 0
+    _last_code = 0
 
     def __init__(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
@@ -30,6 +41,23 @@ class GuardedSMTP(smtplib.SMTP):
         sock = open_socket(host, port)
         self._own_address: str = sock.getsockname()[0]
         return self._tls.wrap_socket(sock, server_hostname=host) if self._tls else sock
+
+    @override
+    def getreply(self) -> tuple[int, bytes]:
+        if self._last_code == _START_MESSAGE:
+            self._wait_for_reply()
+        self._last_code, text = super().getreply()
+        return self._last_code, text
+
+    def _wait_for_reply(self) -> None:
+        with selectors.DefaultSelector() as selector:
+            selector.register(cast("socket.socket", self.sock), selectors.EVENT_READ)
+            for _ in range(round(self.reply_s / WAIT_S)):
+                ON_WAIT.get()(WAIT_S)
+                if selector.select(WAIT_S):
+                    restart_request_limits()
+                    return
+        raise UnconfirmedError(f"did not confirm the message within {self.reply_s:g} s. It may still arrive.")
 
     def sign_in(self, username: str, password: str) -> None:
         """Authenticate with the SMTP server.
@@ -56,6 +84,8 @@ class GuardedSMTP(smtplib.SMTP):
 
 
 def convert_smtp_error(error: smtplib.SMTPException, where: str) -> DeliveryError:
+    if isinstance(error, UnconfirmedError):
+        return DeliveryError(f"{where} {error}", unconfirmed=True)
     if isinstance(error, smtplib.SMTPRecipientsRefused):
         name, refusal = next(iter(error.recipients.items()))
         detail = f"{where} rejected mail for {truncate_as_single_line(name)}: {format_smtp_reply(*refusal)}"
