@@ -119,6 +119,7 @@ def test_each_service_gets_a_message_if_its_formatting_crashes(
         "workflows://example.org/643e69f83c8944438d68119179a10a64/sig/",
         "workflows://logic.azure.com.example.org/643e69f83c8944438d68119179a10a64/sig/",
         "workflows://prod-1.westeurope.logic.azure.com:99999/x",
+        "workflows://x.api.powerplatform.example.org/643e69f83c8944438d68119179a10a64/sig/",
         "dbus://",
     ],
 )
@@ -156,12 +157,31 @@ def test_teams_card_wraps_and_links_only_to_warren(caught: CapturedRequests) -> 
     assert "[queue](name)" not in body["text"]
 
 
-@pytest.mark.parametrize("scheme", ["slack", "workflows", "pagerduty", "jira"])
+def test_teams_title_is_escaped_like_the_body(caught: CapturedRequests) -> None:
+    name = "[a](http://example.org)"
+    card = send_to(find_address("workflows"), caught, title=name, lines=(name,))
+    title, body = card["attachments"][0]["content"]["body"]
+    assert title["text"] == body["text"] != name
+
+
+@all_cases(
+    "domain", ["api.gov.powerplatform.microsoft.us", "api.high.powerplatform.microsoft.us", "api.appsplatform.us"]
+)
+def test_teams_in_a_government_cloud_gets_the_card(caught: CapturedRequests, domain: str) -> None:
+    path = f"/powerautomate/automations/direct/workflows/{'a' * 32}/triggers/manual/paths/invoke?sig=hush"
+    channel = services.create_channel(domain, "apprise", {"url": f"https://x.environment.{domain}{path}"})
+    assert attempt_delivery(channel, MESSAGE, "k").is_delivered
+    assert urlsplit(caught[-1][0]).hostname == f"x.environment.{domain}"
+
+
+@pytest.mark.parametrize("scheme", ["slack", "workflows", "pagerduty", "jira", "discord"])
 def test_retry_after_delays_the_next_attempt(caught: CapturedRequests, scheme: str) -> None:
     caught.status, caught.retry_after = 429, "120"
     with pytest.raises(DeliveryError) as raised:
         send_to(find_address(scheme), caught)
     assert (raised.value.again_ms, raised.value.refused) == (120_000, False)
+    assert "rate limit" in raised.value.detail
+    assert len(caught) == 1
 
 
 @pytest.fixture

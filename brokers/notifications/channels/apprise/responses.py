@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
+from http import HTTPStatus
 from typing import Any
 
 import requests
@@ -38,6 +39,9 @@ class _RecordingRequests:
                 _responses.get([]).append(error)
                 raise requests.ConnectionError(error.detail) from None
             _responses.get([]).append(response)
+            if response.status_code == HTTPStatus.TOO_MANY_REQUESTS:
+                # Discord's plugin would sleep until the limit resets, which can outlast the notification's lease.
+                raise requests.HTTPError(response=response)
             return response
 
         return send

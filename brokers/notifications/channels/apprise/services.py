@@ -42,7 +42,15 @@ _EU_ORIGINS = {"pagerduty": "https://events.eu.pagerduty.com", "opsgenie": "http
 # The URL parameter that holds the incident key, for services that track incidents.
 _INCIDENTS = {"pagerduty": "dedup", "opsgenie": "alias", "jira": "alias"}
 _PRIORITIES = {"critical": "P1", "warning": "P3"}
-_TEAMS = re.compile(r"[a-z0-9.-]+\.(logic\.azure\.(?:com|us)|api\.powerplatform\.com)")
+# Microsoft's public and US government clouds. Apprise's own pattern also matches domains that anyone can register.
+_TEAMS_DOMAINS = (
+    ".logic.azure.com",
+    ".logic.azure.us",
+    ".api.powerplatform.com",
+    ".api.gov.powerplatform.microsoft.us",
+    ".api.high.powerplatform.microsoft.us",
+    ".api.appsplatform.us",
+)
 # Hosts of the services' native webhook URLs, which Apprise also accepts.
 _THEIR_OWN = {
     "hooks.slack.com": "slack",
@@ -67,7 +75,9 @@ def get_service_scheme(url: str) -> str:
         return ""
     if port not in {None, 443}:
         return ""
-    return "workflows" if _TEAMS.fullmatch(host) else _THEIR_OWN.get(host, "") if scheme == "https" else ""
+    if re.fullmatch(r"[a-z0-9.-]+", host) and host.endswith(_TEAMS_DOMAINS):
+        return "workflows"
+    return _THEIR_OWN.get(host, "") if scheme == "https" else ""
 
 
 def find_service_origin(url: str) -> str:

@@ -4,6 +4,7 @@ import html
 import re
 from collections.abc import Callable
 from functools import partial
+from http import HTTPStatus
 from itertools import chain
 from typing import Any
 from urllib.parse import quote
@@ -67,11 +68,9 @@ def _send_incident_notification(url: str, message: Message, incident: str, name:
     title, text = _escape_mentions(message.title), _escape_mentions(message.text)
     plugin = apprise[0]
     match get_service_scheme(url):
-        case "opsgenie" if message.is_resolved and plugin.action == "map":
-            _close_opsgenie_or_jira_alert(_OPSGENIE[plugin.region_name], plugin, text, name)
-            return
-        case "jira" if message.is_resolved and plugin.action == "map":
-            _close_opsgenie_or_jira_alert(_JIRA, plugin, text, name)
+        case "opsgenie" | "jira" as scheme if message.is_resolved and plugin.action == "map":
+            alerts_url = _JIRA if scheme == "jira" else _OPSGENIE[plugin.region_name]
+            _close_opsgenie_or_jira_alert(alerts_url, plugin, text, name)
             return
         case "pagerduty":
             # PagerDuty uses the summary as the incident title.
@@ -90,7 +89,10 @@ def _send_incident_notification(url: str, message: Message, incident: str, name:
     with record_responses(plugin) as responses:
         result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
     if not result:
-        raise _build_delivery_error(name, result, responses)
+        # Apprise's warnings contain no tokens.
+        log = truncate_as_single_line(" ".join(entry.message for entry in result.logs()), 400)
+        detail = f"{name} did not accept the message: {log or 'Apprise gave no reason.'}"
+        raise _build_delivery_error(name, detail, responses)
 
 
 def _fit_text(plugin: Any, title: str, text: str, message: Message) -> str:
@@ -115,20 +117,17 @@ def _is_truncated(plugin: Any, title: str, text: str) -> bool:
     return plugin.overflow_mode == "truncate" and list_bodies("truncate") != list_bodies("upstream")
 
 
-def _build_delivery_error(name: str, result: Any, responses: list[requests.Response | BrokerError]) -> DeliveryError:
-    again_ms = 0
+def _build_delivery_error(name: str, detail: str, responses: list[requests.Response | BrokerError]) -> DeliveryError:
+    """Return the error for the first failed request. A service can also report an error in a 200 response."""
     for response in responses:
         if isinstance(response, BrokerError):
             return DeliveryError(f"Could not reach {name}. {response.detail}")
-        again_ms = max(again_ms, parse_retry_after(response.headers.get("Retry-After", "")))
-    # Apprise's warnings contain no tokens.
-    log = " ".join(entry.message for entry in result.logs())
-    code = re.search(r"error=(\d{3})", log)
-    return DeliveryError(
-        f"{name} did not accept the message: {truncate_as_single_line(log, 400) or 'Apprise gave no reason.'}",
-        refused=code is not None and is_rejection(int(code[1])),
-        again_ms=again_ms,
-    )
+        if response.status_code == HTTPStatus.TOO_MANY_REQUESTS:
+            detail = f"The rate limit of {name} was reached (HTTP 429)."
+        if not response.ok:
+            again_ms = parse_retry_after(response.headers.get("Retry-After", ""))
+            return DeliveryError(detail, refused=is_rejection(response.status_code), again_ms=again_ms)
+    return DeliveryError(detail)
 
 
 def _escape_mentions(text: str) -> str:
@@ -152,11 +151,7 @@ def _close_opsgenie_or_jira_alert(alerts_url: str, plugin: Any, note: str, name:
     except BrokerError as error:
         raise DeliveryError(f"Could not reach {name}. {error.detail}") from None
     if answer.status_code >= 300:
-        raise DeliveryError(
-            f"{name} did not close the alert (HTTP {answer.status_code}).",
-            refused=is_rejection(answer.status_code),
-            again_ms=parse_retry_after(answer.headers.get("Retry-After", "")),
-        )
+        raise _build_delivery_error(name, f"{name} did not close the alert (HTTP {answer.status_code}).", [answer])
 
 
 def _add_slack_fallback_text(slack: Any, text: str) -> None:
@@ -189,6 +184,8 @@ def _format_teams_card(teams: Any, links: dict[str, str]) -> None:
         return payload
 
     def generate_any_card(body: str, **options: Any) -> Any:
+        # Apprise escapes only the body, but the title is Markdown too, and can contain a queue name.
+        options["title"] = escape(options.get("title", ""))
         # Apprise would report an exception as a failed delivery.
         card = run_part("Teams card formatting", 0, lambda: generate_card(body, **options), default=None)
         return card or generate(body=body, **options)
