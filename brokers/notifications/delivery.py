@@ -12,7 +12,6 @@ from functools import partial
 
 import msgspec
 from celery.signals import worker_shutdown
-from django.conf import settings
 from django.db import OperationalError, connections, transaction
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
@@ -27,9 +26,9 @@ from brokers.messages.index.upkeep import ScanOutdatedError
 from brokers.notifications.channels.base import ON_WAIT, DeliveryError
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import decrypt_settings, requeue_undelivered_alerts
-from brokers.notifications.message import Message, deserialize_notification, simplify_message
+from brokers.notifications.message import Message, deserialize_notification, serialize_notification, simplify_message
 from brokers.notifications.text.exceptions import add_exceptions
-from brokers.notifications.text.public_url import build_notification_link
+from brokers.notifications.text.public_url import add_link_origin, load_public_url
 from brokers.problems.optional_text import OptionalText
 
 logger = logging.getLogger(__name__)
@@ -185,13 +184,13 @@ def send_test(channel: Channel) -> DeliveryResult:
         at_ms=now,
         lines=(f"This is a test notification for the channel {channel.name}.",),
         severity="notice",
-        link=build_notification_link(settings.WARREN_BASE_PATH),
+        link=load_public_url(),
     )
     notification = Notification.objects.create(
         key=generate_notification_key(),
         channel=channel,
         kind=Notification.Kind.TEST,
-        message=msgspec.to_builtins(message),
+        message=serialize_notification(message),
         created_ms=now,
         next_try_ms=None,
     )
@@ -203,7 +202,7 @@ def send_test(channel: Channel) -> DeliveryResult:
 
 def _deliver_notification(notification: Notification, lease: Lease) -> DeliveryResult:
     """Make one delivery attempt and record the result."""
-    message = deserialize_notification(notification.message)
+    message = add_link_origin(deserialize_notification(notification.message))
     if notification.outcome == Outcome.SENT:
         message, holds = _drop_outdated_alerts(notification, message)
         if not holds:

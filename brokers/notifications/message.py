@@ -1,6 +1,9 @@
 """The content of a notification, as stored and as passed to every channel type."""
 
+from collections.abc import Mapping
+
 import msgspec
+from msgspec.structs import replace
 
 # The most objects listed in a machine-readable payload. Text notifications list ten.
 MOST_OBJECTS = 100
@@ -38,6 +41,8 @@ class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     # The message's `rule` and `broker` at that time, if they differ now.
     first_rule: str = ""
     first_broker: str = ""
+    # The label and path of each link that `text.public_url.add_link_origin` appends to the line.
+    links: tuple[tuple[str, str], ...] = ()
 
 
 class Message(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -46,6 +51,7 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
     - `status`: the type of notification, such as "firing" or "resolved".
     - `lines`: the lines of the message body.
     - `count`: the number of affected objects, such as queues or nodes.
+    - `link`, `expect_link`: stored as paths, and turned into URLs on delivery.
     - `recipients`: limits a retry to the recipients that missed the notification. If empty, all recipients get it.
     - `incidents`: the incidents to open or close in a service such as PagerDuty.
     - `still`: the number of other alerts or problems in the same group that are still firing.
@@ -94,13 +100,21 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.status == "resolved"
 
 
+def append_to_object_lines(message: Message, endings: Mapping[str, str]) -> Message:
+    """Append text to the lines of objects, also in the message body. `endings` is keyed by the current line."""
+    objects = tuple(replace(one, line=one.line + endings.get(one.line, "")) for one in message.objects)
+    if message.count == 1:
+        # The text of a single problem has only the end of its line.
+        endings = {line: endings[full] for full in endings for line in message.lines if line and full.endswith(line)}
+    return replace(message, objects=objects, lines=tuple(line + endings.get(line, "") for line in message.lines))
+
+
 def simplify_message(message: Message) -> Message:
     """Return a short message without values or optional text, but with everything that receivers identify it by."""
     objects = tuple(
-        msgspec.structs.replace(one, line=to_plain_line(one.line), value=None, exception="", runbook="")
-        for one in message.objects
+        replace(one, line=to_plain_line(one.line), value=None, exception="", runbook="") for one in message.objects
     )
-    return msgspec.structs.replace(
+    return replace(
         message,
         title=to_plain_line(message.title),
         lines=(*map(to_plain_line, message.lines[:1]), "", DETAILS_UNAVAILABLE),

@@ -8,7 +8,7 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.notifications.text.public_url import build_notification_link
+from brokers.notifications.text.public_url import load_public_url
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_global_admin
 from dashboard.accounts.rights import get_request_rights
@@ -28,7 +28,7 @@ def setup_page(request: HttpRequest) -> HttpResponse:
 @require_global_admin
 def confirm_public_url(request: HttpRequest) -> HttpResponse:
     base_path = settings.WARREN_BASE_PATH
-    current = build_notification_link(base_path)
+    current = load_public_url()
     suggested = current or _get_browser_origin(request) + base_path
     form = PublicUrlForm(request.POST if request.method == "POST" else None, initial={"url": suggested})
     is_removal = "remove" in request.POST

@@ -20,6 +20,7 @@ from brokers.notifications.channels.alertmanager import build_alerts
 from brokers.notifications.channels.apprise.services import list_incident_keys
 from brokers.notifications.due_check import has_pending_notifications
 from brokers.notifications.message import deserialize_notification
+from brokers.notifications.text.public_url import add_link_origin
 from brokers.problems.links import get_alerts_url
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
@@ -50,7 +51,7 @@ def test_many_alerts_are_grouped_into_one_notification(settings: Any) -> None:
     assert message["lines"][0] == "q0 on shop: consumer lag 13 min 14 s, above 2 min for 2 min 10 s (since 19:31 UTC)"
     assert message["lines"][10] == "and 490 more"
     assert (message["note"], len(message["objects"])) == ("See the runbook.", 100)
-    assert message["link"] == f"https://warren.example.org/brokers/{Broker.objects.get().pk}/problems?rule={rule.pk}"
+    assert message["link"] == f"/brokers/{Broker.objects.get().pk}/problems?rule={rule.pk}"
     assert queue_notifications(NOW + 20 * SECOND) == 0
 
     # Alerts that join the group later are batched and sent after a delay.
@@ -64,7 +65,7 @@ def test_many_alerts_are_grouped_into_one_notification(settings: Any) -> None:
     end_alerts(joined[1], at_ms=NOW + 7 * MINUTE, ended_by="gone")
     assert queue_notifications(NOW + 7 * MINUTE) == 1
     assert list_notifications() == [("on-call", "firing", 500), ("on-call", "firing", 2), ("on-call", "resolved", 502)]
-    assert Notification.objects.last().message["link"] == "https://warren.example.org/history"
+    assert Notification.objects.last().message["link"] == "/history"
     assert not has_pending_notifications(NOW + 7 * MINUTE)
 
 
@@ -77,7 +78,7 @@ def test_notification_includes_details_note_and_link(settings: Any) -> None:
     histories.poll(shop, 0, ready=[1234], consumers=[0], consumer_state=[5])
     evaluate_rules(shop.pk)
     queue_notifications(start + MINUTE)
-    message = deserialize_notification(Notification.objects.get().message)
+    message = add_link_origin(deserialize_notification(Notification.objects.get().message))
     since = formats.format_time_of_day(start, dt.UTC, start)
     assert message.lines[0] == (
         f"orders in shop on shop: no consumers for 1 min (since {since} UTC; 1,234 messages ready)"

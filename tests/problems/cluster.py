@@ -5,6 +5,7 @@ from brokers.alerts.models import Notification
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.message import Message, deserialize_notification
+from brokers.notifications.text.public_url import add_link_origin
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.teams.models import Team
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
@@ -43,7 +44,7 @@ class Cluster:
             self.poll(step)
         due, received = Notification.objects.filter(outcome="due"), {}
         for channel, message in due.order_by("pk").values_list("channel__name", "message"):
-            received.setdefault(channel, []).append(deserialize_notification(message))
+            received.setdefault(channel, []).append(add_link_origin(deserialize_notification(message)))
         due.filter(channel__name=self.failing_channel).update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
         due.update(outcome="sent", tries=1, next_try_ms=None)
         return received

@@ -9,7 +9,7 @@ from brokers.messages.index.group_rows import find_scanned_group
 from brokers.messages.index.index import GroupSummary, load_summary
 from brokers.messages.index.store import ScanUnavailableError
 from brokers.messages.index.upkeep import ScanOutdatedError, refresh_scan
-from brokers.notifications.message import Message
+from brokers.notifications.message import Message, append_to_object_lines
 from brokers.rabbitmq.errors import truncate_as_single_line
 
 _MAX_LENGTH = 300
@@ -17,19 +17,13 @@ _MAX_LENGTH = 300
 
 def add_exceptions(message: Message) -> Message:
     """Return the message with the masked exceptions. Raises ScanOutdatedError while new masking rules are applied."""
-    objects, lines, refreshed = [], {}, set[tuple[int, str]]()
-    for subject in message.objects:
-        if exception := subject.failure_group and _read_exception(subject.failure_group, refreshed):
-            lines[subject.line] = f"{subject.line} Error: {exception}"
-            if message.count == 1:
-                # The text of a single problem has only the end of its line.
-                lines |= {
-                    line: f"{line} Error: {exception}" for line in message.lines if line and subject.line.endswith(line)
-                }
-            objects.append(replace(subject, line=lines[subject.line], exception=exception))
-        else:
-            objects.append(subject)
-    return replace(message, objects=tuple(objects), lines=tuple(lines.get(line, line) for line in message.lines))
+    refreshed = set[tuple[int, str]]()
+    objects = tuple(
+        replace(one, exception=_read_exception(one.failure_group, refreshed)) if one.failure_group else one
+        for one in message.objects
+    )
+    endings = {one.line: f" Error: {one.exception}" for one in objects if one.exception}
+    return append_to_object_lines(replace(message, objects=objects), endings)
 
 
 def _read_exception(group_id: int, refreshed: set[tuple[int, str]]) -> str:

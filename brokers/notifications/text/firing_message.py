@@ -24,7 +24,6 @@ from brokers.notifications.text import layout
 from brokers.notifications.text.alert_lines import describe_firing_alerts
 from brokers.notifications.text.changes import describe_changes
 from brokers.notifications.text.plain_message import build_plain_message
-from brokers.notifications.text.public_url import build_notification_link, load_link_origin
 from brokers.problems.links import get_problem_url
 from brokers.problems.optional_text import OptionalText
 from brokers.problems.problem import Problem
@@ -136,17 +135,12 @@ class FiringMessageBuilder:
         row, evidence = entries[0]
         title = _get_title(entries[0])
         problems = {entry.evidence.key: entry.evidence.problem for entry in entries[:MOST_OBJECTS]}
-        origin = load_link_origin()
 
         def describe(one: Recipient) -> str:
             since = formats.format_time_of_day(one.began_ms, dt.UTC, self._now_ms)
             name, detail = self._describe_detection(problems[one.problem_key])
             if problems[one.problem_key].fault.code == Code.UNREACHABLE and _is_limited_to_teams(one):
                 detail = "Warren can’t monitor your queues, and clients may be unable to connect."
-            if len(entries) > 1 and origin and (link := _find_group_path(problems[one.problem_key])):
-                detail += f" {origin}{link}"
-            if origin and (link := _find_undo_path(problems[one.problem_key])):
-                detail += f" Undo: {origin}{link}"
             return f"{name} (detected at {since} UTC). {detail}".strip()
 
         # A webhook's event is about the failure group alone. Users get the page of the incident.
@@ -155,7 +149,9 @@ class FiringMessageBuilder:
         # A team's members may not be allowed to open a node's problem.
         if len(entries) > 1 or (row.team_id and not row.vhost):
             path = reverse("pages:broker_problems", args=[self._facts.id])
-        return layout.describe_problems([entry.row for entry in entries], describe, title, self._facts.name, path)
+        subjects = layout.describe_problems([entry.row for entry in entries], describe, title, self._facts.name, path)
+        objects = [replace(one, links=_list_links(problems[one.problem], len(entries))) for one in subjects.objects]
+        return dataclasses.replace(subjects, objects=objects)
 
     def _find_detected(self, problem: Problem) -> Problem | None:
         return problem if problem.detection else self._detected.get(problem.fault[1:4])
@@ -241,10 +237,12 @@ def _find_group_path(problem: Problem) -> str:
     return finding.links[0][1] if finding and finding.links else ""
 
 
-def _find_undo_path(problem: Problem) -> str:
-    """Return the URL path for undoing the change that caused a problem, or "" for other problems."""
-    finding = problem.finding if problem.finding and problem.finding.caused_by else None
-    return finding.links[0][1] if finding and finding.links else ""
+def _list_links(problem: Problem, problem_count: int) -> tuple[tuple[str, str], ...]:
+    """Return the link for undoing the change that caused a problem or, in a list, the link to its failure group."""
+    if problem.finding and problem.finding.caused_by and problem.finding.links:
+        return (("Undo: ", problem.finding.links[0][1]),)
+    path = _find_group_path(problem)
+    return (("", path),) if path and problem_count > 1 else ()
 
 
 def _is_limited_to_teams(row: Recipient) -> bool:
@@ -268,13 +266,13 @@ def _shorten_first_line(message: Message) -> Message:
 
 
 def _build_expect_link(entries: Sequence[Entry], subjects: layout.Subjects) -> str:
-    """Return the URL of the Silence dialog. For a storm, that is the list in which each problem has the action."""
+    """Return the path of the Silence dialog. For a storm, that is the list in which each problem has the action."""
     first = next((entry for entry in entries if entry.evidence.problem.detection), None)
     if first is None or _is_limited_to_teams(first.row):
         return ""
     if len(entries) > 1 and len(subjects.queues) != 1 and not first.evidence.incident:
-        return build_notification_link(subjects.path)
-    return build_notification_link(reverse("pages:problem_expect", args=[first.row.broker_id, first.evidence.key]))
+        return subjects.path
+    return reverse("pages:problem_expect", args=[first.row.broker_id, first.evidence.key])
 
 
 def _format_name(name: str) -> str:

@@ -15,7 +15,6 @@ from brokers.core.severity import get_highest_severity
 from brokers.core.text import formats
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.message import MOST_OBJECTS, AlertedObject, Message
-from brokers.notifications.text.public_url import build_notification_link
 from brokers.rabbitmq.errors import truncate_as_single_line
 
 MOST_LINES = 10
@@ -171,7 +170,7 @@ def build_message(
         rule=subjects.title,
         broker=subjects.broker,
         note=subjects.note,
-        link=build_notification_link(subjects.path),
+        link=subjects.path,
         objects=tuple(
             replace(one, severity="") if one.severity == subjects.severity else one for one in subjects.objects
         ),

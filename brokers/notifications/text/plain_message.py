@@ -1,4 +1,4 @@
-"""Builds the message that is sent if the detailed one fails. It reads only the public URL, and shares no formatting."""
+"""Builds the message that is sent if the detailed one fails. It shares no formatting with that message."""
 
 from collections.abc import Sequence
 
@@ -9,7 +9,6 @@ from brokers.core.severity import get_highest_severity
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.message import DETAILS_UNAVAILABLE, MOST_OBJECTS, AlertedObject, Message, to_plain_line
 from brokers.notifications.text.layout import MOST_LINES
-from brokers.notifications.text.public_url import build_notification_link
 
 
 def build_plain_message(
@@ -33,7 +32,7 @@ def build_plain_message(
         severity=get_highest_severity(row.severity for row in rows),
         rule=title,
         broker=broker,
-        link=build_notification_link(path),
+        link=path,
         objects=objects,
     )
 

@@ -12,7 +12,6 @@ from brokers.findings.models import Occurrence
 from brokers.findings.system import SystemKind
 from brokers.notifications.message import AlertedObject, Message
 from brokers.notifications.text.layout import MOST_LINES, truncate_lines
-from brokers.notifications.text.public_url import build_notification_link
 from brokers.rabbitmq.errors import truncate_as_single_line
 from dashboard.problems.system.channels import get_undelivered_notifications
 
@@ -40,7 +39,7 @@ def build_firing_message(problem: Occurrence, first: Message | None, now_ms: int
         count=1,
         severity=problem.severity,
         rule=first.rule if first else problem.title,
-        link=build_notification_link(reverse("pages:brokers", fragment="status")),
+        link=reverse("pages:brokers", fragment="status"),
         objects=(subject,),
         incidents=(f"warren-system-{problem.pk}-{now_ms}",),
         advice=problem.advice if with_details else "",

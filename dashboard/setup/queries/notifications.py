@@ -5,7 +5,7 @@ from django.urls import reverse
 
 from brokers.alerts.models import Channel
 from brokers.core.text import formats
-from brokers.notifications.text.public_url import build_notification_link
+from brokers.notifications.text.public_url import load_public_url
 from brokers.teams.routing import ProblemRouter
 from dashboard.problems.system.channels import list_enabled_channels
 from dashboard.setup.queries.check import Button, Check
@@ -41,7 +41,7 @@ def _check_channel(channel: Channel) -> Check:
 
 
 def check_public_url() -> list[Check]:
-    url = build_notification_link(settings.WARREN_BASE_PATH)
+    url = load_public_url()
     if settings.PUBLIC_URL:
         return [Check(f"Notifications link to {url}, from WARREN_TRUSTED_ORIGINS.", is_done=True)]
     button = Button("Change…" if url else "Confirm URL…", reverse("pages:setup_public_url"), "dialog")
