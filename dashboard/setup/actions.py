@@ -1,9 +1,6 @@
 """The audited actions of the setup checklist."""
 
-from django.conf import settings
-
 from brokers.core import clock
-from brokers.notifications.text.public_url import load_link_origin, store_link_origin
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role
@@ -12,17 +9,6 @@ from dashboard.cluster.actions.brokers import check_connection, load_settings
 from dashboard.setup.models import BrokerTest, SkippedItem
 from dashboard.setup.queries.checklist import Item
 from dashboard.setup.user_gaps import find_user_gap
-
-
-def set_public_url(actor: Actor, origin: str) -> None:
-    """Store a validated origin, or remove it if empty. Raises ActionRefusedError if the environment sets one."""
-    before = load_link_origin()
-    action = "setup.set_public_url" if origin else "setup.remove_public_url"
-    with act(actor, action, needs=Role.ADMINISTRATOR, subject=origin or before or "Public URL") as done:
-        if settings.PUBLIC_URL:
-            raise ActionRefusedError("WARREN_TRUSTED_ORIGINS sets the public URL. Change that variable instead.")
-        store_link_origin(origin)
-        done.record_change({"public_url": before}, {"public_url": origin})
 
 
 def run_broker_test(actor: Actor, broker: Broker) -> None:

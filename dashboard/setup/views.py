@@ -1,10 +1,9 @@
 """Settings › Setup: the checklist for a new installation."""
 
-from django.conf import settings
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path, reverse
+from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
@@ -12,6 +11,7 @@ from brokers.notifications.text.public_url import load_public_url
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_global_admin
 from dashboard.accounts.rights import get_request_rights
+from dashboard.common.public_url import set_public_url, suggest_public_url
 from dashboard.setup import actions
 from dashboard.setup.forms import PublicUrlForm
 from dashboard.setup.queries.checklist import ITEMS, Item, list_item_rows
@@ -27,16 +27,15 @@ def setup_page(request: HttpRequest) -> HttpResponse:
 @require_http_methods(["GET", "HEAD", "POST"])
 @require_global_admin
 def confirm_public_url(request: HttpRequest) -> HttpResponse:
-    base_path = settings.WARREN_BASE_PATH
     current = load_public_url()
-    suggested = current or _get_browser_origin(request) + base_path
+    suggested = current or suggest_public_url(request)
     form = PublicUrlForm(request.POST if request.method == "POST" else None, initial={"url": suggested})
     is_removal = "remove" in request.POST
     if not (is_removal or form.is_valid()):
         context = {"form": form, "current": current}
         return render(request, "setup/public_url.html", context, status=422 if form.errors else 200)
     try:
-        actions.set_public_url(get_request_actor(request), "" if is_removal else form.cleaned_data["url"])
+        set_public_url(get_request_actor(request), "" if is_removal else form.cleaned_data["url"])
     except ActionRefusedError as error:
         messages.warning(request, str(error))
     return redirect("pages:setup")
@@ -65,16 +64,6 @@ def skip_item(request: HttpRequest, key: str) -> HttpResponse:
 def reopen_item(request: HttpRequest, key: str) -> HttpResponse:
     actions.reopen_item(get_request_actor(request), _get_item_or_404(key))
     return redirect("pages:setup")
-
-
-def _get_browser_origin(request: HttpRequest) -> str:
-    """Prefer the checklist's URL in the browser, because a proxy can change the scheme and the Host header."""
-    referer = request.headers.get("Referer", "").partition("?")[0]
-    checklist = reverse("pages:setup")
-    # A link from another site must not choose the suggestion.
-    if request.headers.get("Sec-Fetch-Site") == "same-origin" and referer.endswith(checklist):
-        return referer.removesuffix(checklist)
-    return f"{request.scheme}://{request.get_host()}"
 
 
 def _get_item_or_404(key: str) -> Item:

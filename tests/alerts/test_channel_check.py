@@ -9,6 +9,7 @@ from brokers.core.outbound_proxy.config import configure_proxy
 from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.channels.apprise.services import SERVICES
 from dashboard.accounts.models import Role
+from dashboard.install.checks.system_check import check_system_status
 from tests.alerts.receivers import http_receiver, mail_receiver
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
@@ -29,6 +30,7 @@ def root():
 @pytest.fixture
 def api(root, settings, tmp_path):
     settings.WARREN_NOTIFY_NETWORKS, settings.WARREN_DATA_DIR = parse_networks("127.0.0.1"), tmp_path
+    settings.PUBLIC_URL = "https://warren.example.org"
     yield make_api_client(root)
     configure_proxy()
 
@@ -161,6 +163,26 @@ def test_warning_ends_once_the_printed_setting_is_applied(api, root, save, setti
             assert "Saved" in page.text
             assert "can’t send" not in page.text
     assert Channel.objects.get().last_error == ""
+
+
+def test_script_is_warned_that_notifications_have_no_links(save, settings):
+    settings.PUBLIC_URL = ""
+    with http_receiver() as receiver:
+        assert save("webhook", url=receiver.url).startswith("Notifications have no links.")
+
+
+def test_opsgenie_is_reported_as_deprecated(save, root, monkeypatch):
+    with http_receiver() as receiver:
+        for scheme in ("opsgenie", "jira"):
+            monkeypatch.setitem(SERVICES, scheme, SERVICES[scheme]._replace(origin=f"http://127.0.0.1:{receiver.port}"))
+        assert save("apprise", url=f"jira://{'a' * 32}") == ""
+        warning = save("apprise", url=f"opsgenie://{'a' * 32}")
+    assert "April 5, 2027" in warning
+    assert "jira://" in warning
+    channels = Page.open(signed_in(root), "/settings/notifications")
+    assert channels.text.count(warning) == channels.follow("c1").text.count(warning) == 1
+    [finding] = (one for one in check_system_status() if one.remedy == warning)
+    assert (finding.detail, finding.is_warning) == ("c1 is deprecated.", True)
 
 
 def test_passed_check_keeps_a_delivery_error(api, save):

@@ -10,7 +10,7 @@ from dashboard.accounts.invitations import build_invitation_url
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.second_factor.adapter import SecondFactorAdapter
 from dashboard.accounts.sso.oidc import build_redirect_uri
-from dashboard.setup.forms import parse_origin
+from dashboard.common.public_url import parse_origin
 from tests.support.builders import PASSWORD
 from tests.support.cases import all_cases
 from tests.support.warren.pages import Page

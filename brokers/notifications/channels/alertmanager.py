@@ -56,7 +56,7 @@ class Alertmanager(Settings, frozen=True, kw_only=True):
             description="Enter one URL per line, such as http://alertmanager.example.org:9093. For an Alertmanager "
             "cluster, enter the URL of each instance. Don’t use a load balancer.",
             max_length=2000 * MAX_URLS,
-            extra={"long": True},
+            extra={"input": "long"},
         ),
     ]
     username: Username = ""

@@ -10,7 +10,7 @@ import msgspec
 from brokers.notifications.message import Message
 
 Username = Annotated[str, msgspec.Meta(title="Username", description="Optional.", max_length=255)]
-Password = Annotated[str, msgspec.Meta(title="Password", max_length=1000, extra={"secret": True, "of": "username"})]
+Password = Annotated[str, msgspec.Meta(title="Password", max_length=1000, extra={"input": "secret", "of": "username"})]
 # A settings field for CA certificates to trust in addition to the system's.
 Authorities = Annotated[
     str,
@@ -18,7 +18,7 @@ Authorities = Annotated[
         title="CA certificates",
         description="In PEM format. Leave blank to use the system's trusted certificates.",
         max_length=200_000,
-        extra={"long": True},
+        extra={"input": "long"},
     ),
 ]
 
@@ -49,10 +49,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     Annotate each field with `msgspec.Meta`, using `title` for the label and `description` for the help text. The
     `extra` dict accepts these options:
 
-    - `secret`: never show the saved value.
+    - `input`: "secret" never shows the saved value, and "long" allows several lines.
     - `of`: the field that this secret belongs to, such as the username for a password. Clearing that field also clears
       the secret.
-    - `long`: allow several lines.
     """
 
     name: ClassVar[str]
@@ -65,6 +64,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     def validate(self) -> dict[str, str]:
         """Return the error message of each field, which is empty if the field is valid."""
         raise NotImplementedError
+
+    def get_deprecation_warning(self) -> str:
+        """Return a warning if the receiver is being retired, and what to use instead."""
+        return ""
 
     def get_destination_of_secrets(self) -> Hashable:
         """If an edit changes this value, the secrets must be entered again."""

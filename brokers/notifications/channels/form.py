@@ -15,22 +15,22 @@ import msgspec
 from brokers.core.text.field_errors import describe_msgspec_error
 from brokers.notifications.channels.base import Settings
 
+_INPUTS: dict[object, str] = {Literal: "choice", int: "number", tuple: "list"}
+
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """A form field. `input` is the widget type, and `usual` is the default value."""
+    """A form field. `input` is the widget type."""
 
     name: str
     label: str
     help: str
-    input: Literal["text", "secret", "long", "number", "choice"]
+    input: Literal["text", "secret", "long", "number", "list", "choice"]
     required: bool
-    usual: str = ""
-    choices: tuple[str, ...] = ()
-    # The field holds a list of values in one string.
-    listed: bool = False
+    default: object
+    choices: tuple[str, ...]
     # For a secret, the field that it belongs to.
-    of: str = ""
+    of: str
 
 
 def list_form_fields(kind: type[Settings]) -> tuple[Field, ...]:
@@ -101,21 +101,16 @@ def redact_settings(settings: Settings) -> dict[str, Any]:
 def _build_field(info: msgspec.structs.FieldInfo) -> Field:
     plain, meta = get_args(info.type)
     extra = meta.extra or {}
-    choices = tuple(get_args(plain)) if get_origin(plain) is Literal else ()
-    shapes = {"choice": choices, "secret": extra.get("secret"), "long": extra.get("long"), "number": plain is int}
-    shape: Any = next((name for name, fits in shapes.items() if fits), "text")
-    listed = get_origin(plain) in {tuple, list}
-    usual = "" if info.default is msgspec.NODEFAULT else str(info.default)
+    default_input = _INPUTS.get(get_origin(plain) or plain, "text")
     return Field(
-        info.encode_name,
-        meta.title or "",
-        meta.description or "",
-        shape,
-        info.required,
-        usual,
-        choices,
-        listed,
-        extra.get("of", ""),
+        name=info.encode_name,
+        label=meta.title,
+        help=meta.description or "",
+        input=extra.get("input", default_input),
+        required=info.required,
+        default="" if info.required else info.default,
+        choices=get_args(plain) if default_input == "choice" else (),
+        of=extra.get("of", ""),
     )
 
 
@@ -123,9 +118,9 @@ def _clean_value(field: Field, value: object) -> object:
     """Strip whitespace from non-secret values, and split list fields."""
     if not isinstance(value, str) or field.input == "secret":
         return value
-    if field.listed:
+    if field.input == "list":
         return [part for part in re.split(r"[\s,;]+", value) if part]
-    return value.replace("\r\n", "\n").strip() or (field.usual if field.input in {"number", "choice"} else "")
+    return value.replace("\r\n", "\n").strip() or field.default
 
 
 def _convert_to_field_errors(error: msgspec.ValidationError, fields: Mapping[str, Field]) -> dict[str, str]:

@@ -13,9 +13,11 @@ from brokers.core.severity import ALERT_SEVERITIES
 from brokers.notifications.channels.base import DeliveryError, Settings
 from brokers.notifications.channels.form import FormError, parse_settings, redact_settings
 from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.text.public_url import load_link_origin
 from brokers.registry.credentials import get_fernet
 
 _NAME_MOST = 200
+_NO_LINKS = "Notifications have no links. Confirm Warren’s URL in Settings › Setup, or set WARREN_TRUSTED_ORIGINS."
 
 
 def create_channel(
@@ -76,6 +78,14 @@ def list_channel_warnings(channel: Channel) -> list[str]:
     return [f"The channel “{channel.name}” can’t send. {channel.last_error}"]
 
 
+def list_saved_channel_warnings(channel: Channel) -> list[str]:
+    """Return everything that the user who saved a channel should still fix."""
+    warnings = [*list_channel_warnings(channel), get_deprecation_warning(channel)]
+    if not load_link_origin():
+        warnings.append(_NO_LINKS)
+    return list(filter(None, warnings))
+
+
 def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Settings:
     """Return a channel's settings, including secrets. Raises DeliveryError if they can't be decrypted."""
     try:
@@ -87,17 +97,29 @@ def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Set
         ) from None
 
 
+def try_decrypting_settings(channel: Channel) -> Settings | None:
+    """Return None if the channel is new, or its key is lost. Then all settings must be entered."""
+    try:
+        return decrypt_settings(channel)
+    except DeliveryError:
+        return None
+
+
 def get_redacted_settings(channel: Channel) -> dict[str, object]:
     """Return a channel's settings for display, with each non-empty secret replaced by None."""
-    return redact_settings(decrypt_settings(channel))
+    settings = try_decrypting_settings(channel)
+    return redact_settings(settings) if settings else {}
 
 
 def describe_channel_destination(channel: Channel) -> str:
     """Return a channel's destination without secrets, or an empty string if decryption fails."""
-    try:
-        return decrypt_settings(channel).describe()
-    except DeliveryError:
-        return ""
+    settings = try_decrypting_settings(channel)
+    return settings.describe() if settings else ""
+
+
+def get_deprecation_warning(channel: Channel) -> str:
+    settings = try_decrypting_settings(channel)
+    return settings.get_deprecation_warning() if settings else ""
 
 
 @transaction.atomic
@@ -157,12 +179,7 @@ def _rename_channel_in_rules(before: str, now: str) -> None:
 
 def _apply_settings(channel: Channel, settings: Mapping[str, object]) -> dict[str, str]:
     """Encrypt the submitted settings into the channel, and return their errors."""
-    try:
-        before = decrypt_settings(channel) if channel.sealed else None
-    except DeliveryError:
-        # The encryption key is lost, so the user must enter all settings again.
-        before = None
-    entered, errors = parse_settings(KINDS[channel.kind], settings, before)
+    entered, errors = parse_settings(KINDS[channel.kind], settings, try_decrypting_settings(channel))
     channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
     # A failed check or test doesn't apply to the new settings. A failing channel has to deliver first.
     if channel.failing_since_ms is None:

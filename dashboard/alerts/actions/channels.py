@@ -1,7 +1,6 @@
 """Audited actions on notification channels."""
 
 from collections.abc import Mapping
-from contextlib import suppress
 
 from django.db import transaction
 from msgspec.structs import asdict
@@ -9,7 +8,6 @@ from msgspec.structs import asdict
 from brokers.alerts.models import Channel, Rule
 from brokers.core.text.wording import format_truncated_list
 from brokers.notifications.channels import services
-from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.delivery import DeliveryResult, send_test
 from brokers.teams import storage as team_storage
 from brokers.teams.models import Team
@@ -51,8 +49,8 @@ def save_channel(
 def _read_fields(channel: Channel) -> dict[str, object]:
     fields = {name: getattr(channel, name) for name in _AUDITED_COLUMNS}
     # If the key is lost, all settings count as new.
-    with suppress(DeliveryError):
-        fields |= {f"settings.{name}": value for name, value in asdict(services.decrypt_settings(channel)).items()}
+    if settings := services.try_decrypting_settings(channel):
+        fields |= {f"settings.{name}": value for name, value in asdict(settings).items()}
     return fields
 
 

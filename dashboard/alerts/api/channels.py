@@ -10,9 +10,8 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers.alerts.models import Channel
-from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.form import FormError
-from brokers.notifications.channels.services import get_redacted_settings, list_channel_warnings
+from brokers.notifications.channels.services import list_saved_channel_warnings
 from brokers.notifications.text.public_url import load_link_origin
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
@@ -40,12 +39,7 @@ def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
     """List notification channels, sorted by name, with the result of each channel's last delivery."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     channels = list(Channel.objects.order_by("name"))
-    return build_page(
-        request,
-        query,
-        [_serialize_channel_with_settings(channel) for channel in channels[query.page_slice]],
-        len(channels),
-    )
+    return build_page(request, query, list(map(serialize_channel, channels[query.page_slice])), len(channels))
 
 
 @router.post(
@@ -73,7 +67,7 @@ def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) 
 )
 def get_channel(request: HttpRequest, channel_id: int) -> ChannelItem:
     """Return a notification channel."""
-    return _serialize_channel_with_settings(_get_channel_or_404(request, channel_id))
+    return serialize_channel(_get_channel_or_404(request, channel_id))
 
 
 @router.patch(
@@ -130,11 +124,4 @@ def _get_channel_or_404(request: HttpRequest, channel_id: int) -> Channel:
 
 
 def _serialize_saved_channel(channel: Channel) -> SavedChannel:
-    return SavedChannel(**dict(_serialize_channel_with_settings(channel)), warnings=list_channel_warnings(channel))
-
-
-def _serialize_channel_with_settings(channel: Channel) -> ChannelItem:
-    try:
-        return serialize_channel(channel, get_redacted_settings(channel))
-    except DeliveryError:  # stored under a key that is gone: `last_error` says so at the next try
-        return serialize_channel(channel, {})
+    return SavedChannel(**dict(serialize_channel(channel)), warnings=list_saved_channel_warnings(channel))

@@ -15,6 +15,7 @@ from brokers.core.severity import Severity
 from brokers.findings.expected.models import Silence
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.channels.services import get_redacted_settings
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.schemas import (
     Id,
@@ -166,7 +167,7 @@ class ChannelItem(Schema):
 class SavedChannel(ChannelItem):
     """A notification channel that was just saved."""
 
-    warnings: list[str] = Field(description="Why the channel can't send, and the setting to change.")
+    warnings: list[str] = Field(description="Why the channel can't send, is deprecated or has no links.")
 
 
 class NewChannel(StrictSchema):
@@ -283,13 +284,13 @@ def serialize_silence(silence: Silence) -> SilenceItem:
     )
 
 
-def serialize_channel(channel: Channel, settings: dict[str, Any]) -> ChannelItem:
-    """Serialize a notification channel. The caller must remove the secrets from `settings` first."""
+def serialize_channel(channel: Channel) -> ChannelItem:
+    """Serialize a notification channel without its secrets."""
     return ChannelItem(
         id=channel.pk,
         name=channel.name,
         kind=channel.kind,
-        settings=settings,
+        settings=get_redacted_settings(channel),
         enabled=channel.enabled,
         fallback=channel.fallback,
         problems=channel.problems,

@@ -1,6 +1,7 @@
 """The form for a notification channel. Its fields depend on the channel's type, and are validated on save."""
 
 from contextlib import suppress
+from itertools import chain, count
 from typing import Any
 
 from django import forms
@@ -8,12 +9,14 @@ from django.http import QueryDict
 
 from brokers.alerts.models import Channel
 from brokers.core.severity import Severity
-from brokers.notifications.channels.base import DeliveryError, Settings
+from brokers.notifications.channels.base import Settings
 from brokers.notifications.channels.form import Field, FormError, list_form_fields, parse_settings
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import get_redacted_settings, has_problem_notifications
+from brokers.notifications.text.public_url import load_link_origin
 from dashboard.accounts.audit import Actor
 from dashboard.alerts.actions import channels as acting
+from dashboard.common.public_url import PublicUrlField, set_public_url
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 
@@ -46,7 +49,9 @@ class ChannelForm(Form):
     )
     enabled = fields.Checkbox("Enabled")
 
-    def __init__(self, kind: type[Settings], channel: Channel | None, data: QueryDict | None = None) -> None:
+    def __init__(
+        self, kind: type[Settings], channel: Channel | None, data: QueryDict | None = None, suggested_url: str = ""
+    ) -> None:
         super().__init__(data)
         self.kind, self.channel = kind, channel
         stored: dict[str, object] = {}
@@ -54,17 +59,15 @@ class ChannelForm(Form):
             # The first channel becomes the fallback for rules without a channel.
             self.initial = {"least": Severity.NOTICE, "enabled": True, "fallback": not Channel.objects.exists()}
             self.initial["problems"] = has_problem_notifications()
+            if not load_link_origin():
+                self.fields["public_url"] = PublicUrlField("Link to Warren", initial=suggested_url)
         else:
             self.initial = {name: getattr(channel, name) for name in self.fields}
-            # If the encryption key is lost, the settings must be entered again.
-            with suppress(DeliveryError):
-                stored = get_redacted_settings(channel)
-        self.settings = {one.name: f"s-{one.name}" for one in list_form_fields(kind)}
-        self.fields |= {
-            self.settings[one.name]: _build_setting_field(one, stored.get(one.name, one.usual))
-            for one in list_form_fields(kind)
-        }
-        self.order_fields(["name", *self.settings.values()])
+            stored = get_redacted_settings(channel)
+        self.settings = {f"s-{one.name}": one for one in list_form_fields(kind)}
+        for name, setting in self.settings.items():
+            self.fields[name] = _build_setting_field(setting, stored.get(setting.name, setting.default))
+        self.order_fields(["name", *self.settings, "public_url"])
 
     def save(self, actor: Actor) -> bool:
         """Save the channel, and return whether that succeeded. On failure, the errors are added to the form."""
@@ -74,11 +77,15 @@ class ChannelForm(Form):
         try:
             self.channel = acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
         except FormError as error:
-            self.add_errors({self.settings.get(name, name): message for name, message in error.problems.items()})
-        return not self.errors
+            names = {setting.name: name for name, setting in self.settings.items()}
+            self.add_errors({names.get(name, name): message for name, message in error.problems.items()})
+            return False
+        if origin := data.get("public_url"):
+            set_public_url(actor, origin)
+        return True
 
     def _get_settings(self) -> dict[str, Any]:
-        return {name: self.cleaned_data[field] for name, field in self.settings.items()}
+        return {setting.name: self.cleaned_data[name] for name, setting in self.settings.items()}
 
 
 class InlineChannelForm(ChannelForm):
@@ -90,18 +97,20 @@ class InlineChannelForm(ChannelForm):
     send_test = fields.Checkbox("Send a test")
 
     @classmethod
-    def from_data(cls, data: QueryDict, *, is_submitted: bool = True) -> InlineChannelForm | None:
+    def from_data(
+        cls, data: QueryDict, *, is_submitted: bool = True, suggested_url: str = ""
+    ) -> InlineChannelForm | None:
         """Return the form for the selected channel type, or None if no channel is being added."""
         kind = KINDS.get(data.get("channel-kind", ""))
-        return cls(kind, None, data if is_submitted else None) if kind else None
+        return cls(kind, None, data if is_submitted else None, suggested_url) if kind else None
 
     @property
     def main_fields(self) -> list[forms.BoundField]:
-        return [self[self.settings[one.name]] for one in list_form_fields(self.kind) if one.required]
+        return [self[name] for name, setting in self.settings.items() if setting.required]
 
     @property
     def more_fields(self) -> list[forms.BoundField]:
-        optional = (self.settings[one.name] for one in list_form_fields(self.kind) if not one.required)
+        optional = (name for name, setting in self.settings.items() if not setting.required)
         return [self[name] for name in ("name", *optional)]
 
     @property
@@ -112,15 +121,21 @@ class InlineChannelForm(ChannelForm):
         if self.errors:
             return
         self.cleaned_data |= {"enabled": True, "problems": self.initial["problems"]}
-        self.cleaned_data["name"] = self.cleaned_data["name"].strip() or self._generate_name()
+        self.cleaned_data["name"] = self.cleaned_data["name"].strip() or _make_name_unique(self._generate_name())
 
     def _generate_name(self) -> str:
         # Saving reports invalid settings.
         with suppress(FormError):
             settings, errors = parse_settings(self.kind, self._get_settings())
             if not errors:
-                return settings.describe().removeprefix("https://").removeprefix("http://")[:200]
+                return settings.describe().removeprefix("https://").removeprefix("http://")[:190]
         return self.kind.label
+
+
+def _make_name_unique(name: str) -> str:
+    taken = set(Channel.objects.values_list("name", flat=True))
+    numbered = (f"{name} ({number})" for number in count(2))
+    return next(one for one in chain([name], numbered) if one not in taken)
 
 
 def _build_setting_field(setting: Field, value: object) -> forms.Field:
@@ -134,5 +149,6 @@ def _build_setting_field(setting: Field, value: object) -> forms.Field:
         return fields.OpenChoice(
             setting.label, setting.help, choices={one: one for one in setting.choices}, initial=value
         )
-    initial = ", ".join(value) if isinstance(value, list | tuple) else value
+    # A port of 0 selects the default, as a blank field does.
+    initial = ", ".join(value) if isinstance(value, list | tuple) else value or ""
     return fields.Text(setting.label, setting.help, rows=4 * (setting.input == "long"), strip=False, initial=initial)

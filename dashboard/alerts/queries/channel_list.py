@@ -9,7 +9,7 @@ from django.db.models import Count
 from brokers.alerts.models import Channel, Notification, Rule
 from brokers.core.text import formats
 from brokers.notifications.channels.kinds import KINDS
-from brokers.notifications.channels.services import describe_channel_destination
+from brokers.notifications.channels.services import describe_channel_destination, get_deprecation_warning
 from brokers.teams.models import Team
 
 # The color of a state is named after its icon, except for these.
@@ -27,6 +27,7 @@ class ChannelRow:
     says: str
     waiting: int
     is_unused: bool
+    deprecation: str
 
     @property
     def tone(self) -> str:
@@ -53,6 +54,7 @@ def list_channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
                 says=says,
                 waiting=waiting.get(channel.pk, 0),
                 is_unused=not channel.fallback and channel.name not in selected,
+                deprecation=get_deprecation_warning(channel),
             )
         )
     return sorted(rows, key=lambda row: not row.channel.last_error)

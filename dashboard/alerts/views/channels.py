@@ -13,13 +13,15 @@ from brokers.alerts.models import Channel
 from brokers.core import clock
 from brokers.notifications.channels.base import Settings
 from brokers.notifications.channels.kinds import KINDS
-from brokers.notifications.channels.services import list_channel_warnings
+from brokers.notifications.channels.services import get_deprecation_warning, list_saved_channel_warnings
+from brokers.notifications.text.public_url import load_link_origin
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.alerts.actions import channels as acting
 from dashboard.alerts.forms.channel import ChannelForm
 from dashboard.alerts.queries.channel_list import list_channel_rows
+from dashboard.common.public_url import suggest_public_url
 from dashboard.core.responses import redirect_with_full_page_load, sanitize_local_path
 
 
@@ -32,6 +34,7 @@ def channels_page(request: HttpRequest) -> HttpResponse:
     context = {
         "channels": rows,
         "has_fallback": any(row.channel.fallback and row.channel.enabled for row in rows),
+        "has_links": bool(load_link_origin()),
         "may_change": rights.is_global_admin,
     }
     return render(request, "alerts/channels.html", context)
@@ -89,12 +92,13 @@ def _get_channel_or_404(channel_id: int) -> Channel:
 
 
 def _handle_channel_form(request: HttpRequest, kind: type[Settings], channel: Channel | None) -> HttpResponse:
-    form = ChannelForm(kind, channel, request.POST if request.method == "POST" else None)
+    form = ChannelForm(kind, channel, request.POST if request.method == "POST" else None, suggest_public_url(request))
     if form.is_valid() and form.save(get_request_actor(request)) and form.channel:
-        for warning in list_channel_warnings(form.channel):
-            messages.warning(request, f"Saved. {warning}")
+        if warnings := list_saved_channel_warnings(form.channel):
+            messages.warning(request, " ".join(["Saved.", *warnings]))
         return redirect_with_full_page_load(request, reverse("pages:alert_channels"))
     context = {"form": form, "kind": kind, "kinds": KINDS.values(), "channel": channel}
+    context["deprecation"] = channel and get_deprecation_warning(channel)
     return render(request, "alerts/channel.html", context, status=422 if form.errors else 200)
 
 

@@ -46,6 +46,7 @@ from dashboard.alerts.queries.rule_chart import RuleChart
 from dashboard.alerts.queries.rule_preview import preview_rule
 from dashboard.alerts.queries.thresholds import round_up_to_nice_number
 from dashboard.alerts.views.rule_scope import EditorScope
+from dashboard.common.public_url import suggest_public_url
 from dashboard.core.ids import parse_whole_number
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.core.responses import redirect_with_full_page_load
@@ -218,7 +219,7 @@ def _read_edited_form(request: HttpRequest, params: QueryDict) -> RuleForm:
 @require_global_admin
 def render_new_channel_fields(request: HttpRequest) -> HttpResponse:
     """Render the fields for the channel type that the user selected in the rule form."""
-    form = InlineChannelForm.from_data(request.GET, is_submitted=False)
+    form = InlineChannelForm.from_data(request.GET, is_submitted=False, suggested_url=suggest_public_url(request))
     return render(request, "alerts/rule_channel_fields.html", {"new_channel": form})
 
 

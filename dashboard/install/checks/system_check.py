@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from brokers.core import clock
 from brokers.findings.system import SystemKind
+from brokers.notifications.channels.services import get_deprecation_warning
 from dashboard.common.process_checks.finding import Finding
 from dashboard.integrations.cli.output import escape_for_terminal
 from dashboard.problems.system.report import summarize_status
@@ -38,3 +39,6 @@ def check_system_status() -> Iterator[Finding]:
                 is_warning=True,
                 is_notice=line.state == "notice",
             )
+    for channel in status.channels:
+        if warning := get_deprecation_warning(channel):
+            yield Finding("Channels", escape_for_terminal(f"{channel.name} is deprecated."), warning, is_warning=True)

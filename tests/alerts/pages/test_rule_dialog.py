@@ -114,6 +114,19 @@ def test_only_a_requested_test_is_sent(shop, admin, settings):
     assert [request.json["status"] for request in receiver.requests] == ["test"]
 
 
+def test_first_channel_asks_for_warrens_url_and_a_second_gets_its_own_name(shop, admin, settings):
+    settings.WARREN_NOTIFY_NETWORKS = parse_networks("127.0.0.1")
+    assert 'value="http://testserver"' in admin.get("/alerts/rules/channel?channel-kind=webhook").text
+    with http_receiver() as receiver:
+        channel = {"channel-kind": "webhook", "channel-s-url": receiver.url, "channel-send_test": "1"}
+        open_dialog(admin, shop).press("Save", **channel, **{"channel-public_url": "https://warren.example.org"})
+        assert "public_url" not in admin.get("/alerts/rules/channel?channel-kind=webhook").text
+        open_dialog(admin, shop, "Rates").press("Save", **channel)
+    assert [request.json["link"] for request in receiver.requests] == ["https://warren.example.org"] * 2
+    host = f"127.0.0.1:{receiver.port}"
+    assert list(Channel.objects.order_by("pk").values_list("name", flat=True)) == [host, f"{host} (2)"]
+
+
 def test_errors_keep_the_values_and_add_the_channel_once(shop, admin, refusing_url):
     Rule.objects.create(name="Taken", kind="queue", measure="unacked", above=1, changed_ms=1)
     form = Page.open(admin, "/alerts/rules/new")

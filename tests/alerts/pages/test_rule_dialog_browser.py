@@ -57,6 +57,7 @@ def test_threshold_reaches_a_new_channel_in_five_clicks(page, make_dashboard, an
         wait_until(list_alerts, SLOW_S, "the webhook is notified", lambda: server.log)
         alert = list_alerts()[0]
     assert alert["status"] == "firing"
+    assert alert["link"].startswith(f"{server.url}/brokers/1/problems")
     assert [(one["vhost"], one["name"]) for one in alert["objects"]] == [(vhost, "orders")]
 
 

@@ -24,6 +24,7 @@ from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http.session import ProxyError
 
 _NAMES = ", ".join(service.name for service in SERVICES.values())
+_OPSGENIE_ENDS = "Opsgenie shuts down on April 5, 2027. Move to Jira Service Management, and enter jira://KEY."
 _UNTRUSTED = "If a proxy inspects TLS, set REQUESTS_CA_BUNDLE to a file with its CA certificate and restart Warren."
 
 
@@ -39,10 +40,10 @@ class Service(Settings, frozen=True, kw_only=True):
         Meta(
             title="URL",
             description="For Slack, Teams, Discord or Google Chat, enter the webhook URL. For other services, enter "
-            "an Apprise URL, such as pagerduty://KEY, jira://KEY, opsgenie://KEY, tgram://BOT/CHAT or "
+            "an Apprise URL, such as pagerduty://KEY, jira://KEY, tgram://BOT/CHAT or "
             "pover://USER@TOKEN.",
             max_length=4000,
-            extra={"secret": True},
+            extra={"input": "secret"},
         ),
     ]
 
@@ -53,6 +54,10 @@ class Service(Settings, frozen=True, kw_only=True):
         if build_apprise_client(self.url) is None:
             return {"url": f"This {self.describe()} URL is incomplete. Copy the whole URL, including its tokens."}
         return {}
+
+    @override
+    def get_deprecation_warning(self) -> str:
+        return _OPSGENIE_ENDS if get_service_scheme(self.url) == "opsgenie" else ""
 
     @override
     def get_destination_of_secrets(self) -> Hashable:

@@ -56,7 +56,7 @@ class Email(Settings, frozen=True, kw_only=True):
         int,
         Meta(
             title="Port",
-            description="Enter 0 to use the default port: 587 for “starttls”, 465 for “tls” or 25 for “none”.",
+            description="Leave blank for the default: 587 for “starttls”, 465 for “tls” or 25 for “none”.",
             ge=0,
             le=65535,
         ),

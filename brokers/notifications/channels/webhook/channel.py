@@ -35,7 +35,9 @@ class Webhook(Settings, frozen=True, kw_only=True):
     label = "Webhook"
     summary = "Send JSON to a URL with HTTP POST."
 
-    url: Annotated[str, Meta(title="URL", description="Hidden after saving.", max_length=2000, extra={"secret": True})]
+    url: Annotated[
+        str, Meta(title="URL", description="Hidden after saving.", max_length=2000, extra={"input": "secret"})
+    ]
     template: Annotated[
         str,
         Meta(
@@ -43,12 +45,12 @@ class Webhook(Settings, frozen=True, kw_only=True):
             description=f"JSON template. Available variables: {', '.join(f'{{{{{name}}}}}' for name in FIELDS)}. "
             "Leave blank for the default payload.",
             max_length=20_000,
-            extra={"long": True},
+            extra={"input": "long"},
         ),
     ] = ""
     header: Annotated[str, Meta(title="Header", description="Optional, such as Authorization.", max_length=100)] = ""
     header_value: Annotated[
-        str, Meta(title="Header value", max_length=4000, extra={"secret": True, "of": "header"})
+        str, Meta(title="Header value", max_length=4000, extra={"input": "secret", "of": "header"})
     ] = ""
     signing_secret: Annotated[
         str,
@@ -56,7 +58,7 @@ class Webhook(Settings, frozen=True, kw_only=True):
             title="Signing secret",
             description="Optional. Warren signs each request with HMAC-SHA256 in the Warren-Signature header.",
             max_length=1000,
-            extra={"secret": True},
+            extra={"input": "secret"},
         ),
     ] = ""
     ca_pem: Authorities = ""
