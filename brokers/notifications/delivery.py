@@ -5,9 +5,8 @@ If a worker dies during a delivery, its lease expires and the notification is re
 
 import logging
 import threading
-import uuid
 from collections.abc import Collection
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 import msgspec
@@ -23,10 +22,11 @@ from brokers.findings.system import SYSTEM_GROUP_PREFIX
 from brokers.jobs.periodic import calls
 from brokers.jobs.periodic.parts import record_skip, run_part, store_part_results
 from brokers.messages.index.upkeep import ScanOutdatedError
-from brokers.notifications.channels.base import ON_WAIT, DeliveryError
+from brokers.notifications.channels.base import ON_WAIT, DeliveryError, DeliveryResult
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import decrypt_settings, requeue_undelivered_alerts
-from brokers.notifications.message import Message, deserialize_notification, serialize_notification, simplify_message
+from brokers.notifications.message import Message, deserialize_notification, simplify_message
+from brokers.notifications.outbox import enqueue_notification
 from brokers.notifications.text.exceptions import add_exceptions
 from brokers.notifications.text.public_url import add_link_origin, load_public_url
 from brokers.problems.optional_text import OptionalText
@@ -52,23 +52,6 @@ def compute_backoff_ms(tries: int) -> int:
     """Return the retry delay after the given number of failed attempts."""
     doubled: int = FIRST_WAIT_MS * 2 ** min(tries - 1, 20)
     return min(doubled, LONGEST_WAIT_MS)
-
-
-@dataclass(frozen=True, slots=True)
-class DeliveryResult:
-    """The result of one attempt to deliver a notification. After a failure, it has the fields of `DeliveryError`."""
-
-    detail: str
-    is_delivered: bool
-    is_refused: bool = False
-    missing: tuple[str, ...] = ()
-    again_ms: int = 0
-    is_unconfirmed: bool = False
-
-    @property
-    def is_unreachable(self) -> bool:
-        """Whether the receiver is unavailable, as opposed to having rejected this one message."""
-        return not (self.is_delivered or self.is_refused or self.missing)
 
 
 class DeliveryThreads:
@@ -177,24 +160,18 @@ def _send_next_notification(channel_id: int, rejected: set[int]) -> bool:
 
 def send_test(channel: Channel) -> DeliveryResult:
     """Send a test notification without retries and return the result. Takes up to 10 s, or 40 s for email."""
-    now = clock.now_ms()
     message = Message(
         status=Notification.Kind.TEST.value,
         title="Test from Warren",
-        at_ms=now,
+        at_ms=clock.now_ms(),
         lines=(f"This is a test notification for the channel {channel.name}.",),
         severity="notice",
         link=load_public_url(),
     )
-    notification = Notification.objects.create(
-        key=generate_notification_key(),
-        channel=channel,
-        kind=Notification.Kind.TEST,
-        message=serialize_notification(message),
-        created_ms=now,
-        next_try_ms=None,
-    )
-    lease = leases.acquire_lease(Notification.objects.filter(pk=notification.pk), LEASE_MS)
+    # No worker may see the notification before it is leased.
+    with transaction.atomic():
+        notification = enqueue_notification(message, channel.pk)
+        lease = leases.acquire_lease(Notification.objects.filter(pk=notification.pk), LEASE_MS, next_try_ms=None)
     if lease is None:
         raise RuntimeError("A new notification has no lease yet.")
     return _deliver_notification(notification, lease)
@@ -264,16 +241,10 @@ def attempt_delivery(channel: Channel, message: Message, key: str) -> DeliveryRe
 
 def _send_message(channel: Channel, message: Message, key: str) -> DeliveryResult:
     try:
-        return DeliveryResult(decrypt_settings(channel).send(message, key)[:_MAX_DETAIL], is_delivered=True)
+        result = DeliveryResult(decrypt_settings(channel).send(message, key), is_delivered=True)
     except DeliveryError as error:
-        return DeliveryResult(
-            error.detail[:_MAX_DETAIL],
-            is_delivered=False,
-            is_refused=error.refused,
-            missing=error.missing,
-            again_ms=error.again_ms,
-            is_unconfirmed=error.unconfirmed,
-        )
+        result = error.result
+    return replace(result, detail=result.detail[:_MAX_DETAIL])
 
 
 def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple[Message, bool]:
@@ -372,7 +343,3 @@ def _record_channel_status(notification: Notification, receipt: DeliveryResult, 
     # A failed test loses no alert, and the user who sent it sees the error.
     if notification.kind != Notification.Kind.TEST:
         channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)
-
-
-def generate_notification_key() -> str:
-    return uuid.uuid4().hex

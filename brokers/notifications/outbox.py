@@ -1,12 +1,12 @@
 """Queues notifications, in the same transaction that marks their recipients, so that none is lost or sent twice."""
 
+import uuid
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from django.db import transaction
 
 from brokers.alerts.models import Channel, Notification, Recipient, Rule
-from brokers.notifications.delivery import generate_notification_key
 from brokers.notifications.message import Message, serialize_notification
 from brokers.registry.slots import BATCH
 
@@ -20,7 +20,7 @@ class _ConcurrentUpdateError(Exception):
 def enqueue_notification(message: Message, channel_id: int, **about: object) -> Notification:
     """Queue a message for a channel. `about` holds the notification's group, broker, rule and team, if any."""
     return Notification.objects.create(
-        key=generate_notification_key(),
+        key=uuid.uuid4().hex,
         channel_id=channel_id,
         kind=message.status,
         message=serialize_notification(message),

@@ -78,8 +78,8 @@ def _post_lines_to_webhook(destination: Destination, lines: Sequence[SerializedE
         headers["Authorization"] = settings.WARREN_AUDIT_FORWARD_AUTHORIZATION
     body = b"".join(line.json + b"\n" for line in lines)
     tls = build_forwarding_tls_context() if destination.uses_tls else ""
-    response = outgoing.post(destination.url, body, headers, tls, is_from_settings=True)
-    outgoing.summarize_response_or_raise(destination.url, response, allow_web_page=destination.url.endswith("#html"))
+    allow_web_page = destination.url.endswith("#html")
+    outgoing.post(destination.url, body, headers, tls, is_from_settings=True, allow_web_page=allow_web_page)
 
 
 def build_frames(destination: Destination, at: str, entry: bytes) -> Iterator[bytes]:

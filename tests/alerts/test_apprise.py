@@ -179,7 +179,7 @@ def test_retry_after_delays_the_next_attempt(caught: CapturedRequests, scheme: s
     caught.status, caught.retry_after = 429, "120"
     with pytest.raises(DeliveryError) as raised:
         send_to(find_address(scheme), caught)
-    assert (raised.value.again_ms, raised.value.refused) == (120_000, False)
+    assert (raised.value.result.again_ms, raised.value.result.is_refused) == (120_000, False)
     assert "rate limit" in raised.value.detail
     assert len(caught) == 1
 

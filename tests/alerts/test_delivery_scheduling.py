@@ -1,6 +1,7 @@
 """Which notifications are sent, retried or dropped, using a channel that records them in memory."""
 
 import threading
+import uuid
 from unittest.mock import Mock
 
 import pytest
@@ -34,9 +35,7 @@ class Outbox:
     def add(self, content=(), **fields) -> Notification:
         message = serialize_notification(Message(fields.get("kind", "firing"), "Backlog", NOW, **dict(content)))
         defaults = {"channel": self.channel, "kind": "firing", "created_ms": NOW, "next_try_ms": NOW, "group": "orders"}
-        return Notification.objects.create(
-            key=delivery.generate_notification_key(), message=message, **defaults | fields
-        )
+        return Notification.objects.create(key=uuid.uuid4().hex, message=message, **defaults | fields)
 
     def fire(self, notification: Notification, state=AlertPhase.FIRING, **fields) -> Recipient:
         [alert] = make_alerts(self.source["rule"], self.source["broker"], "orders", state=state)
@@ -177,7 +176,7 @@ def test_outage_requeues_an_alert_only_after_a_day(outbox):
 
 def test_alert_that_was_rejected_for_a_day_is_requeued(outbox):
     rejected = outbox.fire(outbox.add(created_ms=DAY_AGO))
-    outbox.deliver(DeliveryError("Not found.", refused=True))
+    outbox.deliver(DeliveryError("Not found.", is_refused=True))
     assert Recipient.objects.get(sent_ms=None) == rejected
 
 

@@ -26,7 +26,7 @@ from brokers.notifications.channels.checks import (
     get_url_origin,
 )
 from brokers.notifications.channels.connection_check import check_url
-from brokers.notifications.channels.outgoing import post, summarize_response_or_raise
+from brokers.notifications.channels.outgoing import post
 from brokers.notifications.message import AlertedObject, Message
 from brokers.rabbitmq.endpoint import format_host_port
 
@@ -105,7 +105,7 @@ class Alertmanager(Settings, frozen=True, kw_only=True):
         def post_to_instance(base: str) -> str | DeliveryError:
             url = f"{base.rstrip('/').removesuffix('/api/v2')}/api/v2/alerts"
             try:
-                return summarize_response_or_raise(url, post(url, content, headers, self.ca_pem))
+                return post(url, content, headers, self.ca_pem)
             except DeliveryError as error:
                 return error
 
@@ -114,8 +114,8 @@ class Alertmanager(Settings, frozen=True, kw_only=True):
         errors = [result for result in results if isinstance(result, DeliveryError)]
         summary = " ".join(map(str, results))
         if len(errors) == len(results) or (errors and message.status == "test"):
-            refused = all(error.refused for error in errors)
-            raise DeliveryError(summary, refused=refused, again_ms=min(error.again_ms for error in errors))
+            refused = all(error.result.is_refused for error in errors)
+            raise DeliveryError(summary, is_refused=refused, again_ms=min(error.result.again_ms for error in errors))
         for url, result in zip(self.urls, results, strict=True):
             if isinstance(result, DeliveryError):
                 # The error has the response body, which can quote text from messages.

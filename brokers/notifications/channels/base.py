@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Hashable
 from contextvars import ContextVar
-from dataclasses import KW_ONLY, dataclass
-from typing import Annotated, ClassVar
+from dataclasses import dataclass
+from typing import Annotated, Any, ClassVar
 
 import msgspec
 
@@ -26,21 +26,35 @@ Authorities = Annotated[
 ON_WAIT: ContextVar[Callable[[float], None]] = ContextVar("on_wait", default=lambda _: None)
 
 
-@dataclass(eq=False)
-class DeliveryError(Exception):
-    """A notification was not delivered."""
+@dataclass(frozen=True, slots=True)
+class DeliveryResult:
+    """The result of one attempt to deliver a notification."""
 
-    # Users see this error message, so it must not contain secrets.
+    # The response or the error message. Users see it, so it must not contain secrets.
     detail: str
-    _: KW_ONLY
+    is_delivered: bool
     # The receiver rejected this message, but may accept others.
-    refused: bool = False
+    is_refused: bool = False
     # The recipients to retry after a partial delivery.
     missing: tuple[str, ...] = ()
     # The retry delay that the receiver requested, or 0.
     again_ms: int = 0
     # The receiver got the whole message but didn't reply, so a retry may duplicate it.
-    unconfirmed: bool = False
+    is_unconfirmed: bool = False
+
+    @property
+    def is_unreachable(self) -> bool:
+        """Whether the receiver is unavailable, as opposed to having rejected this one message."""
+        return not (self.is_delivered or self.is_refused or self.missing)
+
+
+class DeliveryError(Exception):
+    """A notification was not delivered. `facts` are the other fields of its `result`."""
+
+    def __init__(self, detail: str, **facts: Any) -> None:
+        super().__init__(detail)
+        self.detail = detail
+        self.result = DeliveryResult(detail, is_delivered=False, **facts)
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,9 +9,9 @@ import socket
 import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from requests import Response
 from urllib3 import BaseHTTPResponse, Retry
 from urllib3.exceptions import HTTPError, InvalidHeader
 
@@ -67,18 +67,6 @@ def open_socket(host: str, port: int) -> socket.socket:
         raise DeliveryError(f"The connection to {host} on port {port} timed out.") from error
 
 
-@dataclass(frozen=True, slots=True)
-class ReceiverResponse:
-    """An HTTP response. `text` is a one-line excerpt of the body."""
-
-    status: int
-    reason: str
-    text: str = ""
-    location: str = ""
-    retry_after: str = ""
-    is_web_page: bool = False
-
-
 def check_connection(url: str, tls: str | ssl.SSLContext = "", *, is_from_settings: bool = False) -> None:
     """Connect to a URL like `post`, without sending a request. Raises DeliveryError."""
     with _open_session(tls, is_from_settings=is_from_settings) as session:
@@ -86,9 +74,15 @@ def check_connection(url: str, tls: str | ssl.SSLContext = "", *, is_from_settin
 
 
 def post(
-    url: str, body: bytes, headers: Mapping[str, str], tls: str | ssl.SSLContext = "", *, is_from_settings: bool = False
-) -> ReceiverResponse:
-    """Send a POST request and return the response, whatever its status. Raises DeliveryError.
+    url: str,
+    body: bytes,
+    headers: Mapping[str, str],
+    tls: str | ssl.SSLContext = "",
+    *,
+    is_from_settings: bool = False,
+    allow_web_page: bool = False,
+) -> str:
+    """Send a POST request and summarize its 2xx response. Raises DeliveryError for any other, and for a web page.
 
     `tls` is either CA certificates in PEM format or a TLS context. `is_from_settings` means that the URL comes from the
     environment, so no member chose it.
@@ -100,15 +94,8 @@ def post(
         session.post(url, data=body, headers=sent, stream=True) as response,
     ):
         is_html = "html" in response.headers.get("Content-Type", "").lower()
-        text = _read_body_excerpt(response.raw) if is_html or response.status_code >= 300 else b""
-    return ReceiverResponse(
-        status=response.status_code,
-        reason=truncate_as_single_line(response.reason, 60),
-        text=truncate_as_single_line(text.decode(errors="replace"), 200),
-        location=response.headers.get("Location", ""),
-        retry_after=response.headers.get("Retry-After", ""),
-        is_web_page=bool(_WEB_PAGE.search(text)),
-    )
+        excerpt = _read_body_excerpt(response.raw) if is_html or response.status_code >= 300 else b""
+    return _summarize_or_raise(url, response, excerpt, allow_web_page=allow_web_page)
 
 
 @contextmanager
@@ -123,30 +110,33 @@ def _open_session(tls: str | ssl.SSLContext, *, is_from_settings: bool) -> Itera
         raise DeliveryError(error.detail) from error
 
 
-def summarize_response_or_raise(url: str, answer: ReceiverResponse, *, allow_web_page: bool = False) -> str:
-    """Return a summary of a 2xx response. Raises DeliveryError for any other status, and for a web page."""
-    summary = f"{format_host_port(url)} returned {f'{answer.status} {answer.reason}'.strip()}"
+def _summarize_or_raise(url: str, response: Response, excerpt: bytes, *, allow_web_page: bool) -> str:
+    status, is_web_page = response.status_code, _WEB_PAGE.search(excerpt)
+    summary = f"{format_host_port(url)} returned {status} {truncate_as_single_line(response.reason, 60)}".strip()
     if url.startswith("http:") and (proxy := get_proxy_for(url)):
         # Without a tunnel, the response may be the proxy's own.
         summary += f" through the proxy {proxy.url}"
-    if 200 <= answer.status < 300:
-        if not answer.is_web_page:
+    if 200 <= status < 300:
+        if not is_web_page:
             return f"{summary}."
         warning = f"{summary} with a web page, which may be a sign-in page. Check the URL and the credentials."
         if allow_web_page:
             return warning
         raise DeliveryError(warning)
-    if 300 <= answer.status < 400:
-        target = urlsplit(answer.location)
+    if 300 <= status < 400:
+        target = urlsplit(response.headers.get("Location", ""))
         place = f" to {truncate_as_single_line(f'{target.scheme}://{target.netloc}', 100)}" if target.netloc else ""
         raise DeliveryError(f"{summary}: the URL redirects{place}. Enter the final URL instead.")
-    detail = f"{summary}{f': {answer.text}' if answer.text and not answer.is_web_page else '.'}"
-    raise DeliveryError(detail, refused=is_rejection(answer.status), again_ms=parse_retry_after(answer.retry_after))
+    text = "" if is_web_page else truncate_as_single_line(excerpt.decode(errors="replace"), 200)
+    raise build_response_error(f"{summary}: {text}" if text else f"{summary}.", response)
 
 
-def is_rejection(status: int) -> bool:
-    """Return whether an HTTP status can concern only this request, and not the receiver's availability."""
-    return 400 <= status < 500 and status not in {408, 425, 429}
+def build_response_error(detail: str, response: Response) -> DeliveryError:
+    """Return the error for a failed response. A timeout or rate limit concerns the receiver, not this one message."""
+    refused = 400 <= response.status_code < 500 and response.status_code not in {408, 425, 429}
+    return DeliveryError(
+        detail, is_refused=refused, again_ms=parse_retry_after(response.headers.get("Retry-After", ""))
+    )
 
 
 def parse_retry_after(retry_after: str) -> int:

@@ -30,7 +30,7 @@ def create_channel(
     if kind not in KINDS:
         raise FormError({"kind": f"Enter one of {', '.join(KINDS)}."})
     channel = Channel(kind=kind, fallback=not Channel.objects.exists(), problems=has_problem_notifications())
-    return _save_channel(channel, {"name": name, **columns}, settings, by_whom)
+    return update_channel(channel, settings, by_whom=by_whom, name=name, **columns)
 
 
 def update_channel(
@@ -41,7 +41,32 @@ def update_channel(
     Omitted settings and blank secrets keep their values. Extra keyword arguments set model fields, such as `name` and
     `enabled`.
     """
-    return _save_channel(channel, columns, settings, by_whom)
+    problems: dict[str, str] = {}
+    old_name = channel.name
+    for name, value in columns.items():
+        setattr(channel, name, value.strip() if isinstance(value, str) else value)
+    if not channel.name or not channel.name.isprintable() or len(channel.name) > _NAME_MOST:
+        problems["name"] = f"The name must be one line of at most {_NAME_MOST} characters."
+    if channel.least not in ALERT_SEVERITIES:
+        problems["least"] = f"Enter one of {', '.join(ALERT_SEVERITIES)}."
+    if settings is not None:
+        problems |= _apply_settings(channel, settings)
+    if problems:
+        raise FormError(problems)
+    channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]
+    try:
+        with transaction.atomic():
+            is_renamed = channel.pk is not None and old_name != channel.name
+            channel.save()
+            if is_renamed:
+                _rename_channel_in_rules(old_name, channel.name)
+            if not channel.enabled:
+                _abandon_pending_notifications(channel)
+            # The edit may have fixed the channel.
+            channel.notifications.filter(outcome=Notification.Outcome.DUE).update(next_try_ms=channel.changed_ms)
+    except IntegrityError:
+        raise FormError({"name": f"A channel named {channel.name} already exists."}) from None
+    return channel
 
 
 def check_channel(channel: Channel) -> None:
@@ -161,12 +186,6 @@ def _abandon_pending_notifications(channel: Channel) -> None:
     requeue_undelivered_alerts(channel.pk)
 
 
-def _retry_pending_notifications(channel: Channel) -> None:
-    """Retry pending notifications immediately, since the edit may have fixed the channel."""
-    waiting = Notification.objects.filter(channel=channel, outcome=Notification.Outcome.DUE)
-    waiting.update(next_try_ms=channel.changed_ms)
-
-
 def _rename_channel_in_rules(before: str, now: str) -> None:
     """Update the rules that refer to a renamed channel."""
     for rule in Rule.objects.select_for_update():
@@ -185,33 +204,3 @@ def _apply_settings(channel: Channel, settings: Mapping[str, object]) -> dict[st
     if channel.failing_since_ms is None:
         channel.last_error = ""
     return errors
-
-
-def _save_channel(
-    channel: Channel, columns: Mapping[str, object], settings: Mapping[str, object] | None, by_whom: str
-) -> Channel:
-    problems: dict[str, str] = {}
-    old_name = channel.name
-    for name, value in columns.items():
-        setattr(channel, name, value.strip() if isinstance(value, str) else value)
-    if not channel.name or not channel.name.isprintable() or len(channel.name) > _NAME_MOST:
-        problems["name"] = f"The name must be one line of at most {_NAME_MOST} characters."
-    if channel.least not in ALERT_SEVERITIES:
-        problems["least"] = f"Enter one of {', '.join(ALERT_SEVERITIES)}."
-    if settings is not None:
-        problems |= _apply_settings(channel, settings)
-    if problems:
-        raise FormError(problems)
-    channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]
-    try:
-        with transaction.atomic():
-            is_renamed = channel.pk is not None and old_name != channel.name
-            channel.save()
-            if is_renamed:
-                _rename_channel_in_rules(old_name, channel.name)
-            if not channel.enabled:
-                _abandon_pending_notifications(channel)
-            _retry_pending_notifications(channel)
-    except IntegrityError:
-        raise FormError({"name": f"A channel named {channel.name} already exists."}) from None
-    return channel

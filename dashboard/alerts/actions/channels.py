@@ -8,7 +8,8 @@ from msgspec.structs import asdict
 from brokers.alerts.models import Channel, Rule
 from brokers.core.text.wording import format_truncated_list
 from brokers.notifications.channels import services
-from brokers.notifications.delivery import DeliveryResult, send_test
+from brokers.notifications.channels.base import DeliveryResult
+from brokers.notifications.delivery import send_test
 from brokers.teams import storage as team_storage
 from brokers.teams.models import Team
 from dashboard.accounts.audit import HIDDEN, ActionRefusedError, Actor, AuditedAction, act

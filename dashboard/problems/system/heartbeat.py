@@ -9,7 +9,7 @@ from brokers.findings.system import SystemKind
 from brokers.jobs.periodic.models import HeartbeatPing
 from brokers.jobs.periodic.parts import record_failure, record_skip
 from brokers.notifications.channels.base import DeliveryError
-from brokers.notifications.channels.outgoing import post, summarize_response_or_raise
+from brokers.notifications.channels.outgoing import post
 from dashboard.problems.system.self_check import check_faults
 from dashboard.problems.system.status import read_system_status
 
@@ -30,7 +30,7 @@ def beat() -> bool:
         record_skip()
         return False
     try:
-        summarize_response_or_raise(url, post(url, b"", {}, is_from_settings=True))
+        post(url, b"", {}, is_from_settings=True)
     except DeliveryError as error:
         logger.warning("Could not send the heartbeat: %s", error.detail)
         record_failure(error.detail)

@@ -21,7 +21,7 @@ from brokers.notifications.channels.apprise.services import (
     list_incident_keys,
 )
 from brokers.notifications.channels.base import DeliveryError
-from brokers.notifications.channels.outgoing import is_rejection, parse_retry_after
+from brokers.notifications.channels.outgoing import build_response_error
 from brokers.notifications.message import Message
 from brokers.notifications.text.shortening import iter_shorter_texts
 from brokers.rabbitmq.errors import BrokerError, truncate_as_single_line
@@ -53,7 +53,7 @@ def send_with_apprise(url: str, name: str, message: Message) -> str:
         except DeliveryError as error:
             if not done:
                 raise
-            raise DeliveryError(error.detail, missing=incidents[done:], again_ms=error.again_ms) from None
+            raise DeliveryError(error.detail, missing=incidents[done:], again_ms=error.result.again_ms) from None
     return f"{name} accepted the message." if incidents else f"The {name} incident stays open for other alerts."
 
 
@@ -125,8 +125,7 @@ def _build_delivery_error(name: str, detail: str, responses: list[requests.Respo
         if response.status_code == HTTPStatus.TOO_MANY_REQUESTS:
             detail = f"The rate limit of {name} was reached (HTTP 429)."
         if not response.ok:
-            again_ms = parse_retry_after(response.headers.get("Retry-After", ""))
-            return DeliveryError(detail, refused=is_rejection(response.status_code), again_ms=again_ms)
+            return build_response_error(detail, response)
     return DeliveryError(detail)
 
 
@@ -151,7 +150,7 @@ def _close_opsgenie_or_jira_alert(alerts_url: str, plugin: Any, note: str, name:
     except BrokerError as error:
         raise DeliveryError(f"Could not reach {name}. {error.detail}") from None
     if answer.status_code >= 300:
-        raise _build_delivery_error(name, f"{name} did not close the alert (HTTP {answer.status_code}).", [answer])
+        raise build_response_error(f"{name} did not close the alert (HTTP {answer.status_code}).", answer)
 
 
 def _add_slack_fallback_text(slack: Any, text: str) -> None:

@@ -110,9 +110,9 @@ class Email(Settings, frozen=True, kw_only=True):
                 refused = client.send_message(self._build_email(message, key), to_addrs=to)
         except DeliveryError as error:
             if message.recipients and isinstance(error.__cause__, smtplib.SMTPRecipientsRefused):
-                if error.refused:
+                if error.result.is_refused:
                     return error.detail  # as in the first attempt, only temporary refusals are retried
-                error.missing = to
+                raise DeliveryError(error.detail, missing=to) from None
             raise
         if not refused:
             return f"{self.server} accepted the message."

@@ -85,16 +85,16 @@ class GuardedSMTP(smtplib.SMTP):
 
 def convert_smtp_error(error: smtplib.SMTPException, where: str) -> DeliveryError:
     if isinstance(error, UnconfirmedError):
-        return DeliveryError(f"{where} {error}", unconfirmed=True)
+        return DeliveryError(f"{where} {error}", is_unconfirmed=True)
     if isinstance(error, smtplib.SMTPRecipientsRefused):
         name, refusal = next(iter(error.recipients.items()))
         detail = f"{where} rejected mail for {truncate_as_single_line(name)}: {format_smtp_reply(*refusal)}"
-        return DeliveryError(detail, refused=all(code >= 500 for code, _ in error.recipients.values()))
+        return DeliveryError(detail, is_refused=all(code >= 500 for code, _ in error.recipients.values()))
     if isinstance(error, smtplib.SMTPResponseException):
         reply = format_smtp_reply(error.smtp_code, error.smtp_error)
         if isinstance(error, smtplib.SMTPAuthenticationError):
             return DeliveryError(f"{where} rejected the username or password: {reply}")
-        return DeliveryError(f"{where} refused the message: {reply}", refused=error.smtp_code >= 500)
+        return DeliveryError(f"{where} refused the message: {reply}", is_refused=error.smtp_code >= 500)
     if isinstance(error, smtplib.SMTPNotSupportedError):
         return DeliveryError(f"{where} does not support a required feature: {truncate_as_single_line(str(error))}")
     if isinstance(error, smtplib.SMTPServerDisconnected):

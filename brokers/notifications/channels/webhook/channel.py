@@ -14,7 +14,7 @@ from brokers.jobs.periodic.parts import run_part
 from brokers.notifications.channels.base import Authorities, Settings
 from brokers.notifications.channels.checks import get_ca_certificate_error, get_url_error, get_url_origin
 from brokers.notifications.channels.connection_check import check_url
-from brokers.notifications.channels.outgoing import post, summarize_response_or_raise
+from brokers.notifications.channels.outgoing import post
 from brokers.notifications.channels.webhook.template import (
     FIELDS,
     build_default_payload,
@@ -94,9 +94,8 @@ class Webhook(Settings, frozen=True, kw_only=True):
             headers[self.header] = self.header_value
         if self.signing_secret:
             headers["Warren-Signature"] = _sign_body(self.signing_secret, content, int(clock.now_s()))
-        response = post(self.url, content, headers, self.ca_pem)
         # Some webhooks confirm with a web page, and a retry would notify again.
-        return summarize_response_or_raise(self.url, response, allow_web_page=True)
+        return post(self.url, content, headers, self.ca_pem, allow_web_page=True)
 
     def _render_content(self, message: Message, key: str) -> bytes:
         render = partial(render_body, self.template, message, key)

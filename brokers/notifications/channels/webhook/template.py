@@ -38,6 +38,7 @@ _FIELD = re.compile(r"\{\{([^{}]{0,120})\}\}")
 # The maximum body size. A template that repeats `text` a thousand times is a mistake.
 _LONGEST = 256 * 1024
 _DEEPEST = 30
+_TOO_DEEP = f"The JSON is nested more than {_DEEPEST} levels deep."
 
 
 def render_body(template: str, message: Message, key: str) -> bytes:
@@ -73,7 +74,7 @@ def get_template_error(template: str) -> str:
 
 def _parse_template(template: str) -> Any:
     try:
-        read = json.loads(template)
+        return json.loads(template)
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
     except ValueError as error:
@@ -81,32 +82,11 @@ def _parse_template(template: str) -> Any:
         raise ValueError(
             f'Invalid JSON{where}. Put quotation marks around variables, as in {{"text": "{{{{title}}}}"}}.'
         ) from None
-    if _get_nesting_depth(read) > _DEEPEST:
-        raise ValueError(_TOO_DEEP)
-    return read
-
-
-_TOO_DEEP = f"The JSON is nested more than {_DEEPEST} levels deep."
 
 
 def _build_variables(message: Message, key: str) -> dict[str, Value]:
-    return {
-        "title": message.title,
-        "text": message.text,
-        "status": message.status,
-        "severity": message.severity,
-        "rule": message.rule,
-        "broker": message.broker,
-        "count": message.count,
-        "note": message.note,
-        "advice": message.advice,
-        "team": message.team,
-        "runbook": message.runbook,
-        "labels": message.labels,
-        "link": message.link,
-        "at": _format_timestamp(message.at_ms),
-        "key": key,
-    }
+    copied = {name: getattr(message, name) for name in FIELDS if hasattr(message, name)}
+    return copied | {"at": _format_timestamp(message.at_ms), "key": key}
 
 
 def _format_object_timestamps(fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -121,11 +101,13 @@ def _format_timestamp(at_ms: int) -> str:
     return dt.datetime.fromtimestamp(at_ms / 1000, dt.UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
-def _render_value(value: Any, values: Mapping[str, Value]) -> Any:
+def _render_value(value: Any, values: Mapping[str, Value], depth: int = 1) -> Any:
+    if depth > _DEEPEST:
+        raise ValueError(_TOO_DEEP)
     if isinstance(value, dict):
-        return {_render_string(name, values): _render_value(item, values) for name, item in value.items()}
+        return {_render_string(name, values): _render_value(item, values, depth + 1) for name, item in value.items()}
     if isinstance(value, list):
-        return [_render_value(item, values) for item in value]
+        return [_render_value(item, values, depth + 1) for item in value]
     if not isinstance(value, str):
         return value
     alone = _FIELD.fullmatch(value)
@@ -149,16 +131,3 @@ def _look_up_variable(match: re.Match[str], values: Mapping[str, Value]) -> Valu
     if name not in values:
         raise ValueError(f"Unknown variable {{{{{name}}}}}. Use one of: {', '.join(FIELDS)}.")
     return values[name]
-
-
-def _get_nesting_depth(value: Any) -> int:
-    deepest, level = 0, [value]
-    while level and deepest <= _DEEPEST:
-        deepest += 1
-        level = [
-            item
-            for parent in level
-            if isinstance(parent, dict | list)
-            for item in (parent.values() if isinstance(parent, dict) else parent)
-        ]
-    return deepest
