@@ -19,6 +19,8 @@ class NotificationRoute:
     first: list[Channel]
     second: list[Channel]
     escalate_after_ms: int
+    # The channels that would be first, but for their minimum severity.
+    skipped: list[Channel]
 
     @property
     def channels(self) -> list[Channel]:
@@ -42,20 +44,18 @@ def choose_notification_channels(rule: Rule, owner: Team | None, enabled: Sequen
     def select_channels_by_name(names: Collection[str]) -> list[Channel]:
         return [channel for channel in enabled if channel.name in names]
 
-    def filter_by_severity(channels: Sequence[Channel]) -> list[Channel]:
-        return [channel for channel in channels if RANKS[rule.severity] <= RANKS[channel.least]]
-
     team_channels, team_escalation = (
         (select_channels_by_name(team.notify), select_channels_by_name(team.escalate_to)) if team else ([], [])
     )
     named = list(dict.fromkeys([*team_channels, *select_channels_by_name(rule.notify)]))
-    first = filter_by_severity(named or [channel for channel in enabled if channel.fallback])
+    chosen = named or [channel for channel in enabled if channel.fallback]
+    first = [channel for channel in chosen if RANKS[rule.severity] <= RANKS[channel.least]]
     second = (
         (team_escalation or select_channels_by_name(rule.escalate_to)) if rule.severity == Severity.CRITICAL else []
     )
     delay_ms = team.escalate_after_ms if team and team_escalation else rule.escalate_after_ms
     team = team if team_channels or team_escalation else None
-    return NotificationRoute(team, first, second, delay_ms)
+    return NotificationRoute(team, first, second, delay_ms, [channel for channel in chosen if channel not in first])
 
 
 class ProblemRouter:

@@ -11,7 +11,7 @@ import pytest
 
 from brokers.alerts.models import Attempt, Channel, Notification
 from brokers.core.clock import now_ms
-from brokers.findings.models import SystemProblem
+from brokers.findings.system import SystemKind
 from brokers.notifications.channels import services
 from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.delivery import (
@@ -177,8 +177,8 @@ def run_minutes(clock: Clock, minutes: int) -> None:
     """Compose, check the channels and deliver, once a minute."""
     for _ in range(minutes):
         clock.now_ms += MINUTE
-        create_due_notifications(clock.now_ms)
-        check_faults(SystemProblem.Kind.CHANNEL, clock.now_ms)
+        queue_notifications(clock.now_ms)
+        check_faults(SystemKind.CHANNEL, clock.now_ms)
         for channel in Channel.objects.all():
             send_due_notifications(channel.pk)
 

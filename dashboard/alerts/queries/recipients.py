@@ -1,7 +1,7 @@
 """Describes who gets a rule's or a problem's notifications. The routes come from `Audience`, which also sends them."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from django.urls import reverse
@@ -29,6 +29,8 @@ class Recipients:
     unrouted: str = ""
     # Why nothing is sent now, such as "after the silence".
     condition: str = ""
+    # Where the user can edit the channel whose minimum severity is why something goes to nobody.
+    skipped_url: str = ""
     fix_url: str = ""
 
 
@@ -70,7 +72,11 @@ class RecipientReader:
         distinct = {id(route): route for route in routes}.values()
         first = [(channel, route.team) for route in distinct for channel in route.channels]
         second = [(channel, route.team) for route in distinct if route.first for channel in route.second]
-        return Recipients(self._label(first), self._label(second), unrouted=unrouted, fix_url=self.channels_url)
+        recipients = Recipients(self._label(first), self._label(second), unrouted=unrouted, fix_url=self.channels_url)
+        skipped = [channel.pk for route in distinct if not route.channels for channel in route.skipped if channel.pk]
+        if skipped and self.channels_url:
+            return replace(recipients, skipped_url=reverse("pages:alert_channel", args=[skipped[0]]))
+        return recipients
 
     @cached_property
     def channels_url(self) -> str:

@@ -67,8 +67,8 @@ class _ProblemRecipients(RecipientReader):
         for evidence in found:
             audience = self.get_audience(evidence.problem.fault.broker_id)
             for route in audience.list_routes(evidence, self._iter_notified_teams(evidence)):
+                routes.append(route)
                 if route.channels:
-                    routes.append(route)
                     routed.add(evidence.problem.fault)
         missed = [evidence for evidence in found if evidence.problem.fault not in routed]
         count = len({evidence.problem.fault for evidence in missed})

@@ -175,3 +175,18 @@ def test_built_in_rule_names_the_channels_that_receive(db, clock, settings, seed
         shown = site.read_built_in_rule()
         site.faults = dict.fromkeys(QUEUES, "stopped")
         assert site.deliver(5)["No consumers"] == shown
+
+
+@pytest.mark.gate
+def test_fix_opens_the_channel_whose_minimum_severity_is_the_cause(db, clock):
+    channel = make_webhook("pager", least="critical")
+    Team.objects.create(name="Pay", queues=[{"name": "pay*"}], notify=["pager"])
+    make_rule("Long", measure="ready", above=10, object="pay*", notify=[], notify_owners=True)
+    cluster = Cluster(clock, QUEUES)
+    cluster.faults = {"pay1.a": "stopped"}
+    for _ in range(4):
+        cluster.poll(30)
+    client = signed_in(make_user(None, Role.ADMINISTRATOR))
+    for path, subject in (("/alerts/rules", "Long"), ("/problems", "pay1.a")):
+        [row] = [row for row in read_rows(client.get(path, follow=True).text) if subject in row]
+        assert f'<a href="/settings/notifications/{channel.pk}">Fix</a>' in row
