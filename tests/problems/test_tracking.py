@@ -4,12 +4,13 @@ import pytest
 
 from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase
-from brokers.core.clock import now_ms
+from brokers.core.clock import HOUR_MS, now_ms
 from brokers.findings.models import Occurrence
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.problems.links import get_alerts_url
 from brokers.problems.tracking import GRACE_MS, track_problems
+from brokers.registry.slots import assign_object_ids
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems
@@ -21,7 +22,7 @@ from tests.problems.support import (
     queue_without_consumers,
     store_poll,
 )
-from tests.support.builders import make_user, snapshot_queue
+from tests.support.builders import make_broker, make_user, snapshot_queue
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -29,8 +30,11 @@ HEALTHY = snapshot_queue("a", "orders", ready=0, unacked=0, consumers=1)
 
 
 def test_start_time_of_a_preexisting_problem_is_marked_inexact() -> None:
-    broker, now = store_poll(queue_without_consumers("a", "old", 50), HEALTHY), now_ms()
-    first_ms = get_latest_snapshot(broker.pk).at_ms
+    broker = make_broker("shop")
+    # The queue is as old as Warren's knowledge of its vhost.
+    assign_object_ids(broker, "queue", [("a", "old")], now_ms() - HOUR_MS - 1000)
+    store_poll(queue_without_consumers("a", "old", 50), HEALTHY, broker=broker)
+    first_ms, now = get_latest_snapshot(broker.pk).at_ms, now_ms()
     track_problems(now)
     store_poll(queue_without_consumers("a", "old", 50), queue_without_consumers("a", "orders"), broker=broker)
     track_problems(now + 15_000)

@@ -27,7 +27,7 @@ ALMOST_ALWAYS = {"days": ["mon", "tue", "wed", "thu", "fri", "sat", "sun"], "sta
 def store_old_problems(create) -> None:
     broker, other = create("Broker", name="eu[1]*"), create("Broker", name="eu1")
     store_silences(create, broker, other)
-    rule = create("Rule", name="Old backlog", measure="ready", kind="queue", above=1, changed_ms=0)
+    rule = create("Rule", name="Backlog", measure="ready", kind="queue", above=1, changed_ms=0)
     for slot, (name, ended_ms, is_recorded) in enumerate((("open", None, True), ("expired", 30, False))):
         fault = ProblemIdentity(broker.pk, "queue", "/", name, "backlog")
         if is_recorded:

@@ -176,7 +176,10 @@ def receiver(settings):
 )
 @given(history=histories)
 def test_receivers_learn_the_truth_once(clock, receiver, history):
-    with transaction.atomic():
+    example_scope = transaction.atomic()
+    # The audit log refuses to run inside any other transaction than a test's.
+    example_scope._from_testcase = True
+    with example_scope:
         site = JudgedSite(clock, receiver)
         for action, polls in history:
             site.play(action, polls)

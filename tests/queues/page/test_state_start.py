@@ -95,6 +95,7 @@ def test_state_of_new_queue_starts_at_its_creation() -> None:
     rights = load_rights(make_user("v", Role.VIEWER))
     known = find_queue(rights, broker.pk, "mine", "late", now_ms)
     assert known is not None
-    evidence = build_queue_page(rights, known, dt.UTC, now_ms).standing.evidence
-    assert evidence.startswith(f"Stalled since {dt.datetime.fromtimestamp(now_ms / 1000 - 360, dt.UTC):%H:%M}.")
-    assert "gap" not in evidence
+    page = build_queue_page(rights, known, dt.UTC, now_ms)
+    [line] = page.status.lines
+    assert line.since == f"since {dt.datetime.fromtimestamp(now_ms / 1000 - 360, dt.UTC):%H:%M}"
+    assert "gap" not in page.standing.evidence
