@@ -147,7 +147,7 @@ INSTALLED_APPS = [
     "brokers.access",
     "brokers.access.reviews",
     "brokers.messages.followed",
-    "brokers.findings.expected",
+    "brokers.findings.silences",
     "brokers.findings",
     "brokers.alerts",
     "brokers.teams",

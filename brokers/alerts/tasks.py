@@ -5,7 +5,7 @@ from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipie
 from brokers.core import clock
 from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.core.clock import DAY_MS
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 
 # Alerts that never fired are kept only briefly.
 KEEPS_PENDING_MS = 2 * DAY_MS

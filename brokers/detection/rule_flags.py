@@ -4,7 +4,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.detection.analysis.snapshot import HealthAnalysis, analyze_snapshot
-from brokers.findings.expected.cache import list_queues_with_expected_drops
+from brokers.findings.silences.cache import list_queues_with_expected_drops
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker

@@ -7,11 +7,11 @@ from functools import cached_property
 from brokers.core.severity import Severity
 from brokers.core.versions import Version, cache_until_changed
 from brokers.findings.events import drop_closed_events
-from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.matching import apply_expectations
-from brokers.findings.expected.models import Target
 from brokers.findings.finding import Finding
 from brokers.findings.models import POLL_RECORD, DetectorRecord
+from brokers.findings.silences.cache import load_expectations
+from brokers.findings.silences.matching import apply_expectations
+from brokers.findings.silences.models import Target
 from brokers.findings.storage import create_revision, load_findings
 
 

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache, cached_property, partial
 
-from brokers.alerts.silences import get_active_silences
 from brokers.core.severity import RANKS
 from brokers.core.versions import Version
 from brokers.detection.after_poll import DETECTION_PART
@@ -13,12 +12,13 @@ from brokers.detection.detector import Schedule
 from brokers.detection.expectations.review import EXPECTATIONS_PART
 from brokers.detection.registry import get_detectors, list_detectors
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.matching import apply_expectations
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import POLL_RECORD, DetectorRecord, Occurrence
+from brokers.findings.silences.cache import load_expectations
+from brokers.findings.silences.matching import apply_expectations
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import get_active_silences
 from brokers.jobs.periodic.parts import PartRun
 from brokers.problems.grouping import assign_incidents
 from brokers.problems.merge import merge_problems

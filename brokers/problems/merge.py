@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from brokers.alerts.silences import BrokerSilences
 from brokers.core.severity import RANKS, Severity
 from brokers.detection.registry import get_source
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import SYSTEM, Source
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import BrokerSilences
 from brokers.problems.problem import AlertReport, Problem, ProblemStatus, StoredProblem
 from brokers.registry.models import Broker
 

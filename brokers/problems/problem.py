@@ -11,10 +11,10 @@ from brokers.alerts.models import AlertPhase, Rule
 from brokers.core.severity import RANKS, Severity
 from brokers.detection.registry import get_source
 from brokers.findings.codes import Code
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
+from brokers.findings.silences.models import Silence
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership

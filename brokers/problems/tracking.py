@@ -14,10 +14,10 @@ from brokers.core.text.wording import format_quantity
 from brokers.detection.runner import load_records
 from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.matching import describe_ending
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import SYSTEM, TRACKING_RECORD, DetectorRecord, Occurrence
+from brokers.findings.silences.matching import describe_ending
 from brokers.jobs.periodic.parts import isolate_row, run_part
 from brokers.problems.acknowledgments import admit_alerts, update_acknowledgments
 from brokers.problems.broker_problems import BrokerProblems, list_all_problems

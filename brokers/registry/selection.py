@@ -17,6 +17,8 @@ from brokers.registry.details import get_queue_detail
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_temporary_queue
 
+# AMQP names have at most 255 bytes, but a vhost created over HTTP can be longer (see brokers.registry.slots).
+NAME_LENGTH = 1020
 _SHOWN_PATTERNS: Final = 5
 
 

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS
 from brokers.alerts.rules.document_fields import (
     ChannelNames,
     EscalateAfter,
@@ -20,7 +20,7 @@ from brokers.alerts.rules.document_fields import (
 )
 from brokers.core.units.durations import format_rule_duration, parse_duration_seconds
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
-from brokers.registry.selection import NameSelection
+from brokers.registry.selection import NAME_LENGTH, NameSelection
 from brokers.teams.expected import ExpectedDocument, reject_duplicates
 from brokers.teams.models import URL_LENGTH, Team
 

@@ -6,9 +6,9 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.models import NAME_LENGTH
 from brokers.alerts.rules.document_fields import Line
 from brokers.core.units.quantities import parse_quantity
+from brokers.registry.selection import NAME_LENGTH
 
 # An entry covers every occurrence, so it would hide the next outage too.
 OUTAGES = frozenset(

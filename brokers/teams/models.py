@@ -6,9 +6,10 @@ from typing import Any, ClassVar
 from django.conf import settings
 from django.db import models
 
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS
 from brokers.core import clock
 from brokers.registry.models import Broker
+from brokers.registry.selection import NAME_LENGTH
 
 URL_LENGTH = 2000
 

@@ -5,9 +5,9 @@ from difflib import get_close_matches
 
 from brokers.core.units.patterns import explain_pattern_mistake
 from brokers.findings.codes import Code
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, PURGED
 from brokers.findings.models import Occurrence, Source
+from brokers.findings.silences.models import Silence
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
 from brokers.teams.document import PatternDocument

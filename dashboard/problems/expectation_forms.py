@@ -9,9 +9,9 @@ from django import forms
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.findings.codes import Code
-from brokers.findings.expected.levels import format_level, suggest_upper_level
-from brokers.findings.expected.matching import can_be_declared, can_recur, recurs_by_default
 from brokers.findings.finding import Finding
+from brokers.findings.silences.levels import format_level, suggest_upper_level
+from brokers.findings.silences.matching import can_be_declared, can_recur, recurs_by_default
 from brokers.problems.problem import Problem
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker

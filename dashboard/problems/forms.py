@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from brokers.alerts.silences import SilenceError
 from brokers.core.severity import Severity
+from brokers.findings.silences.periods import SilenceError
 from brokers.problems.problem import Problem
 from dashboard.accounts.audit import Actor
 from dashboard.alerts.forms.silence_period import CUSTOM, FOR_A_TIME, UNTIL_WORSE, WEEKLY, SilencePeriodForm

@@ -6,8 +6,8 @@ import pytest
 from django.http import Http404, HttpResponse
 
 from brokers.access.models import Plan
-from brokers.alerts.silences import SilenceError
 from brokers.core.clock import DAY_MS, now_ms
+from brokers.findings.silences.periods import SilenceError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts import guards
 from dashboard.accounts.audit import ActionSource, Actor

@@ -7,14 +7,14 @@ from typing import Any
 import pytest
 from django.db import connections
 
-from brokers.alerts import silences
 from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Notification, Rule
 from brokers.alerts.rules.rule_storage import save_rule
 from brokers.core.clock import now_ms
 from brokers.core.text import formats
 from brokers.core.units.patterns import escape_glob
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences import periods
+from brokers.findings.silences.models import Silence
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.channels.alertmanager import build_alerts
 from brokers.notifications.channels.apprise.services import list_incident_keys
@@ -190,7 +190,7 @@ def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
     make_webhook(fallback=True)
     shop = make_broker("shop")
     make_alerts(make_rule(), shop, "orders.paid", "orders[1]", "mails", vhost="shop")
-    silences.create_silence(
+    periods.create_silence(
         reason="New release",
         ends_ms=NOW + 10 * MINUTE,
         by_whom="ann",
@@ -198,7 +198,7 @@ def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
         vhost="shop",
         selection=NameSelection.from_fields("orders.*"),
     )
-    one = silences.create_silence(
+    one = periods.create_silence(
         reason="Known",
         ends_ms=NOW + 20 * MINUTE,
         by_whom="ann",
@@ -210,7 +210,7 @@ def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
     assert "orders.paid" in Notification.objects.last().message["title"]
     assert not Alert.objects.get(object="orders[1]").recipients.get().sent_ms
     clock.freeze(NOW + 18 * MINUTE)
-    silences.end_silence(one)
+    periods.end_silence(one)
     queue_notifications(NOW + 18 * MINUTE)
     assert "orders[1]" in Notification.objects.last().message["title"]
 
@@ -256,7 +256,7 @@ def test_firing_alert_is_resent_when_its_silence_expires(clock) -> None:
     orders, mails = make_alerts(make_rule(), shop, "orders", "mails")
     queue_notifications(NOW + MINUTE)
     clock.freeze(NOW + 2 * MINUTE)
-    silences.create_silence(
+    periods.create_silence(
         reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", selection=NameSelection.from_fields("orders")
     )
     assert [queue_notifications(NOW + minute * MINUTE) for minute in (19, 20, 21)] == [0, 1, 0]

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from brokers.alerts.weekly_hours import WEEKDAYS, WeeklyHours
+from brokers.findings.silences.weekly_hours import WEEKDAYS, WeeklyHours
 from tests.install.separate_processes import run_python
 
 # Days on which clocks change, including by half an hour and at midnight.
@@ -42,7 +42,7 @@ def test_periods_in_berlin():
 
 def test_names_that_browsers_report_work_on_a_host_without_zone_files():
     code = """
-from brokers.alerts.weekly_hours import WeeklyHours
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from dashboard.core.time_zone import parse_time_zone
 for name in ("Asia/Calcutta", "Europe/Kiev"):
     hours = WeeklyHours(days=["mon"], start_time="22:00", end_time="06:00", time_zone=name)

@@ -7,10 +7,10 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from brokers.alerts.silences import BrokerSilences
 from brokers.core import clock
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import BrokerSilences
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import BrokerObject

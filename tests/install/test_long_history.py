@@ -11,7 +11,7 @@ from brokers.alerts.rules.selection import RuleScope
 from brokers.alerts.tasks import tidy
 from brokers.core.clock import DAY_MS, now_ms
 from brokers.core.large_tables import iter_in_pages, list_distinct_values
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.metrics.lag.flow import QueueFlow
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.retention import Retention, set_retention

@@ -9,10 +9,10 @@ from django.test import Client
 from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Channel
 from brokers.alerts.occurrences import get_problem_identity_for_alert
-from brokers.alerts.silences import BrokerSilences
 from brokers.core.clock import now_ms
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import BrokerSilences
 from brokers.problems.links import get_problem_url
 from brokers.problems.tracking import track_problems
 from brokers.registry.details import QueueDetail

@@ -5,10 +5,10 @@ import re
 import pytest
 
 from brokers.alerts.models import Channel
-from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
+from brokers.findings.silences.periods import create_silence
 from brokers.notifications.channels.alertmanager import build_alerts
 from brokers.polling.models import BrokerEvent
 from brokers.problems.links import get_problem_url

@@ -8,9 +8,9 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from brokers.alerts.models import Channel
-from brokers.alerts.silences import create_silence
 from brokers.core.by_broker import clear_broker_caches
 from brokers.findings.faults import STOPPED_SUFFIX, ProblemIdentity
+from brokers.findings.silences.periods import create_silence
 from brokers.registry.selection import NameSelection
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import QUEUES, Cluster, create_teams

@@ -10,7 +10,7 @@ from brokers.core.clock import now_ms
 from brokers.detection.analysis.filling import estimate_seconds_until_full
 from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.messages.models import QueueHold
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind

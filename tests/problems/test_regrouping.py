@@ -8,8 +8,8 @@ import pika
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.findings.expected.models import Silence
 from brokers.findings.models import Occurrence
+from brokers.findings.silences.models import Silence
 from brokers.messages.content import grouping, reading
 from brokers.messages.content.models import FailureMapping, JobGrouping
 from brokers.messages.index import group_rows

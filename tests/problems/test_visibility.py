@@ -7,13 +7,13 @@ import pytest
 from django.test import Client
 
 from brokers.alerts.models import Rule
-from brokers.alerts.silences import create_silence
 from brokers.core.clock import now_ms
 from brokers.core.severity import Severity
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import DetectorRecord, Occurrence, Source
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import create_silence
 from brokers.problems.tracking import track_problems
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection

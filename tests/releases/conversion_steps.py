@@ -17,9 +17,9 @@ from django.db import connection
 from brokers.alerts.evaluation.memory import decode_evaluation_state
 from brokers.alerts.models import Channel, Rule, Watch
 from brokers.core import clock
-from brokers.findings.expected.cache import list_queues_with_expected_drops
-from brokers.findings.expected.models import Silence
 from brokers.findings.models import DetectorRecord, Occurrence
+from brokers.findings.silences.cache import list_queues_with_expected_drops
+from brokers.findings.silences.models import Silence
 from brokers.findings.storage import load_findings
 from brokers.jobs.models import Job
 from brokers.messages.content.models import JobGrouping

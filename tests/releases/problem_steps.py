@@ -3,14 +3,14 @@
 from datetime import timedelta
 
 from brokers.alerts.models import Alert
-from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.core.severity import Severity
-from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.models import Occurrence
+from brokers.findings.silences.cache import load_expectations
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import BrokerSilences, get_active_silences
 from brokers.findings.system import list_system_problems
 from brokers.messages.models import FailureGroup
 from brokers.rabbitmq.permissions.findings import AccessFinding

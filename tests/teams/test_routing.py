@@ -7,7 +7,7 @@ import pytest
 
 from brokers.alerts.models import Channel, Notification
 from brokers.alerts.rules import rule_storage
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.delivery import send_due_notifications, send_test
 from brokers.notifications.due_check import has_pending_notifications

@@ -6,9 +6,9 @@ from brokers.access.models import AccessChange, Plan, PlanStep
 from brokers.access.usage.models import CoveredPeriod, Observation
 from brokers.alerts.models import Alert, Attempt, Change, Notification, Recipient
 from brokers.cluster.probe.models import ProbeRound
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.models import Occurrence
+from brokers.findings.silences.models import Silence
 from brokers.jobs.models import Job
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch, Reason

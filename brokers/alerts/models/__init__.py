@@ -3,7 +3,6 @@
 # The import order registers the models, which sets the order of cascading deletes.
 # isort: off
 from brokers.alerts.models.rules import (
-    NAME_LENGTH,
     DEFAULT_ESCALATE_AFTER_MS,
     RESERVED_LABELS,
     OnMissing,
@@ -15,7 +14,6 @@ from brokers.alerts.models.notifications import Channel, Notification, Hold, Rec
 
 __all__ = [
     "DEFAULT_ESCALATE_AFTER_MS",
-    "NAME_LENGTH",
     "OPEN",
     "RESERVED_LABELS",
     "Alert",

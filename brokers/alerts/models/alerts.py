@@ -6,12 +6,12 @@ from django.db import models
 from django.db.models import Q
 
 from brokers.alerts.models.rules import (
-    NAME_LENGTH,
     Rule,
 )
 from brokers.core.severity import ALERT_SEVERITIES, RANKS
 from brokers.findings.models import Occurrence
 from brokers.registry.models import Broker
+from brokers.registry.selection import NAME_LENGTH
 
 
 class AlertPhase(models.TextChoices):

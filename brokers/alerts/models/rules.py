@@ -3,10 +3,9 @@
 from django.db import models
 
 from brokers.core.severity import ALERT_SEVERITIES, Severity
+from brokers.registry.selection import NAME_LENGTH
 from brokers.registry.selection_model import SelectsNames
 
-# AMQP names have at most 255 bytes, but a vhost created over HTTP can be longer (see brokers.registry.slots).
-NAME_LENGTH = 1020
 DEFAULT_ESCALATE_AFTER_MS = 900_000
 # A rule can't set these, even on an alert that lacks them, because routes rely on what they mean.
 RESERVED_LABELS = frozenset({"alertname", "severity", "broker", "kind", "vhost", "object", "failure_group"})

@@ -20,7 +20,7 @@ from pydantic import (
 from pydantic_core import core_schema
 
 from brokers.alerts.files.prometheus.metrics import METRICS
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, OnMissing, Rule
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, OnMissing, Rule
 from brokers.alerts.rules.compiled_rule import STALENESS, is_alertable_metric
 from brokers.alerts.rules.document_fields import (
     ChannelNames,
@@ -46,7 +46,7 @@ from brokers.metrics.definition import MetricAggregation
 from brokers.metrics.registry import get_metric_definition, list_metric_names
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.usual_range.read import has_usual_range
-from brokers.registry.selection import NameSelection
+from brokers.registry.selection import NAME_LENGTH, NameSelection
 
 STATES = tuple(state.name.lower() for state in ConsumerState)
 STATE_MEASURE = "consumer_state"

@@ -10,8 +10,9 @@ from pydantic import (
     PlainSerializer,
 )
 
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS
 from brokers.core.units.durations import format_rule_duration, parse_duration_seconds
+from brokers.registry.selection import NAME_LENGTH
 
 LABEL_NAME = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_]{0,99}")
 

@@ -17,7 +17,7 @@ from brokers.detection.analysis.queue_groups import (
     group_rows_by_vhost,
 )
 from brokers.findings.codes import Code
-from brokers.findings.expected.cache import load_expectations
+from brokers.findings.silences.cache import load_expectations
 from brokers.jobs.periodic.parts import PartRun
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.exits.failure_state import FailureState

@@ -23,8 +23,8 @@ from brokers.detection.analysis.unused_queues import flag_unused_queues
 from brokers.detection.detector import Context, Detector, Result
 from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.levels import WAITING
 from brokers.findings.finding import OUTAGE_DELAY_MS, Finding
+from brokers.findings.silences.levels import WAITING
 from brokers.metrics.consumer_states.pace_store import get_broker_paces
 from brokers.metrics.consumer_states.pauses import FIRST_GRACE_S
 from brokers.metrics.consumer_states.state import ConsumerState

@@ -9,11 +9,11 @@ from django.db import transaction
 
 from brokers.detection.expectations.storage import Changes, create_expectations, delete_expectations
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.levels import suggest_upper_level
-from brokers.findings.expected.matching import build_expectation, can_be_declared, explain_excess
-from brokers.findings.expected.models import Origin, Silence, Target, create_version
 from brokers.findings.finding import Finding
+from brokers.findings.silences.cache import load_expectations
+from brokers.findings.silences.levels import suggest_upper_level
+from brokers.findings.silences.matching import build_expectation, can_be_declared, explain_excess
+from brokers.findings.silences.models import Origin, Silence, Target, create_version
 from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import Team

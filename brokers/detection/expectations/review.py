@@ -9,11 +9,11 @@ from brokers.detection.expectations.standing import ask_about_standing_condition
 from brokers.detection.expectations.storage import Changes, delete_expectations, update_expectations
 from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.levels import suggest_upper_level
-from brokers.findings.expected.matching import explain_excess, is_another_event, is_more_severe
-from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.finding import Finding
+from brokers.findings.silences.cache import load_expectations
+from brokers.findings.silences.levels import suggest_upper_level
+from brokers.findings.silences.matching import explain_excess, is_another_event, is_more_severe
+from brokers.findings.silences.models import Origin, Silence
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.state import get_broker_state

@@ -9,11 +9,11 @@ from brokers.detection.expectations.storage import (
     delete_expectations,
     update_expectations,
 )
-from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.matching import build_expectation, is_more_severe
-from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence, Source
+from brokers.findings.silences.cache import load_expectations
+from brokers.findings.silences.matching import build_expectation, is_more_severe
+from brokers.findings.silences.models import Origin, Silence
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject

@@ -6,7 +6,7 @@ from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers.findings.current import invalidate_current_findings
-from brokers.findings.expected.models import Silence, create_version
+from brokers.findings.silences.models import Silence, create_version
 from brokers.registry.slots import BATCH
 
 Changes = Mapping[str, object]

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 from django.db import transaction
 
-from brokers.alerts.silences import end_silence
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
-from brokers.findings.expected.models import Origin, Silence
+from brokers.findings.silences.models import Origin, Silence
+from brokers.findings.silences.periods import end_silence
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.access.queries.findings import TITLES, get_problem_code, split_open_and_accepted_findings

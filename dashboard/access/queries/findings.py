@@ -18,10 +18,10 @@ from brokers.access.analysis.fixes import (
 )
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.queue_findings import OVERREACH_CODES
-from brokers.alerts.silences import get_active_silences
 from brokers.core import clock
-from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.faults import build_problem_code_for_permission_issue
+from brokers.findings.silences.models import Origin, Silence
+from brokers.findings.silences.periods import get_active_silences
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.access.queries.markup import render_quoted_text_as_code

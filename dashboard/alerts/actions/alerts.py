@@ -2,15 +2,15 @@
 
 from dataclasses import dataclass
 
-from brokers.alerts import silences
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.occurrences import get_problem_identity_for_alert
-from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.severity import get_highest_severity
 from brokers.core.units.patterns import escape_glob
-from brokers.findings.expected.models import Silence
 from brokers.findings.models import AcknowledgmentScope
+from brokers.findings.silences import periods
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from brokers.problems.acknowledgments import Acknowledgment, store_acknowledgment
 from brokers.problems.broker_problems import load_broker_problems
 from brokers.problems.sources import ProblemSelection
@@ -95,7 +95,7 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
         unknown = get_error_if_vhost_is_unknown(actor.rights, broker, document.vhost)
         problems |= {"vhost": unknown} if unknown else {}
     if problems:
-        raise silences.SilenceError(problems)
+        raise periods.SilenceError(problems)
     intent = {
         "reason": document.reason,
         **describe_period(document.ends_ms, document.weekly),
@@ -106,7 +106,7 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
     with act(
         actor, "alert.silence", needs=Role.OPERATOR, broker=broker, vhost=document.vhost, subject=subject, intent=intent
     ):
-        return silences.create_silence(
+        return periods.create_silence(
             reason=document.reason,
             ends_ms=document.ends_ms,
             weekly=document.weekly,
@@ -190,7 +190,7 @@ def end_silence(actor: Actor, silence: Silence, *, keep_series: bool = False) ->
         intent=intent,
     ) as done:
         if keep_series and silence.weekly:
-            silences.end_period(silence)
+            periods.end_period(silence)
             done.detail = "Ended only the current period."
         else:
-            silences.end_silence(silence)
+            periods.end_silence(silence)

@@ -7,10 +7,10 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers.alerts.models import OPEN, Alert
-from brokers.alerts.silences import SilenceError, list_unended_silences, select_unended_silences
 from brokers.alerts.values.current_values import refresh_alert_values
 from brokers.core import clock
-from brokers.findings.expected.models import Origin
+from brokers.findings.silences.models import Origin
+from brokers.findings.silences.periods import SilenceError, list_unended_silences, select_unended_silences
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.alerts.actions import alerts as acting

@@ -8,11 +8,11 @@ from pydantic import Field
 from brokers.alerts.models import Alert, AlertPhase, Channel, Rule
 from brokers.alerts.rules.document import RuleDocument, RuleSeverity, rule_to_document
 from brokers.alerts.rules.document_fields import Exclude, Include, WorkQueuesOnly
-from brokers.alerts.silences import get_weekly_hours
 from brokers.alerts.text import words
-from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.severity import Severity
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import get_weekly_hours
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import get_redacted_settings

@@ -3,7 +3,7 @@
 from django.http import QueryDict
 
 from brokers.alerts.models import Rule
-from brokers.alerts.silences import SilenceError
+from brokers.findings.silences.periods import SilenceError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor
 from dashboard.accounts.rights import Rights, Role

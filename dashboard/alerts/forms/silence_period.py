@@ -6,8 +6,8 @@ from django import forms
 from django.utils import timezone
 from pydantic import ValidationError
 
-from brokers.alerts.weekly_hours import WEEKDAYS, WeeklyHours, list_time_zones
 from brokers.core import clock
+from brokers.findings.silences.weekly_hours import WEEKDAYS, WeeklyHours, list_time_zones
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 

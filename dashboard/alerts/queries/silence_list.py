@@ -2,8 +2,8 @@
 
 from brokers.core.text.formats import format_display_name
 from brokers.core.text.wording import format_truncated_list
-from brokers.findings.expected.models import Origin, Silence, Until
 from brokers.findings.faults import FINDING_PREFIX
+from brokers.findings.silences.models import Origin, Silence, Until
 from dashboard.accounts.rights import Permission, Rights, Role
 
 

@@ -13,7 +13,7 @@ import numpy as np
 
 from brokers.detection.analysis.message_loss import flag_overflowing_queues
 from brokers.findings.codes import Code
-from brokers.findings.expected.cache import list_queues_with_expected_drops
+from brokers.findings.silences.cache import list_queues_with_expected_drops
 from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.counters.uncounted import MissedTraffic

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, suppress
 from django.db import transaction
 
 from brokers.core import clock
-from brokers.findings.expected.models import Silence, Until
+from brokers.findings.silences.models import Silence, Until
 from brokers.jobs.models import LIVE
 from brokers.jobs.services import BusyError, JobEndedError, cancel_job
 from brokers.messages.index.changes import mark_changed

@@ -9,10 +9,10 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings, invalidate_current_findings
-from brokers.findings.expected.levels import format_level
-from brokers.findings.expected.matching import build_expectation, can_recur
-from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.finding import Finding
+from brokers.findings.silences.levels import format_level
+from brokers.findings.silences.matching import build_expectation, can_recur
+from brokers.findings.silences.models import Origin, Silence
 from brokers.problems.problem import Problem
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile

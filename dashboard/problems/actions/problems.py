@@ -5,15 +5,15 @@ from contextlib import AbstractContextManager
 
 from django.db import models, transaction
 
-from brokers.alerts import silences
-from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.severity import RANKS
 from brokers.core.units.patterns import escape_glob
 from brokers.findings.current import invalidate_current_findings
 from brokers.findings.events import close_acknowledged_events
-from brokers.findings.expected.models import Silence
 from brokers.findings.models import AcknowledgmentScope, Source
+from brokers.findings.silences import periods
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from brokers.problems.acknowledgments import (
     Acknowledgment,
     remove_acknowledgment,
@@ -112,8 +112,8 @@ def silence_problems(
     SilenceError and ActionRefusedError.
     """
     if scope not in (allowed := list_silence_scopes(problems)):
-        raise silences.SilenceError({"scope": f"Use one of these scopes: {', '.join(allowed)}."})
-    silences.validate_silence(reason=reason, ends_ms=ends_ms, weekly=weekly)
+        raise periods.SilenceError({"scope": f"Use one of these scopes: {', '.join(allowed)}."})
+    periods.validate_silence(reason=reason, ends_ms=ends_ms, weekly=weekly)
     parts = _split_into_similar(problems) if scope is SilenceScope.PROBLEM else [problems]
     return [
         silence for part in parts for silence in _create_silences(actor, part, scope, ends_ms, reason, weekly=weekly)
@@ -141,7 +141,7 @@ def _create_silences(
         if first.status is ProblemStatus.RESOLVED:
             raise ActionRefusedError("This problem is already resolved.")
         created = [
-            silences.create_silence(
+            periods.create_silence(
                 reason=reason,
                 ends_ms=ends_ms,
                 weekly=weekly,

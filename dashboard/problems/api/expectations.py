@@ -8,8 +8,8 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.core import clock
-from brokers.findings.expected.matching import recurs_by_default
-from brokers.findings.expected.models import Origin, Silence, Until
+from brokers.findings.silences.matching import recurs_by_default
+from brokers.findings.silences.models import Origin, Silence, Until
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404

@@ -8,11 +8,11 @@ from django.http import Http404, HttpRequest, HttpResponse, StreamingHttpRespons
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.alerts.silences import SilenceError
-from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.findings.models import Source
+from brokers.findings.silences.periods import SilenceError
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from brokers.problems.problem import Incident, Problem, ProblemStatus
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.api import streaming

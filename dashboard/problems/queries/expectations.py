@@ -9,12 +9,12 @@ from django.http import Http404
 from brokers.core.severity import Severity
 from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.cache import load_expectations
-from brokers.findings.expected.levels import WAITING
-from brokers.findings.expected.matching import find_redundant_questions
-from brokers.findings.expected.models import Origin, Silence
 from brokers.findings.faults import FINDING_PREFIX
 from brokers.findings.finding import Finding
+from brokers.findings.silences.cache import load_expectations
+from brokers.findings.silences.levels import WAITING
+from brokers.findings.silences.matching import find_redundant_questions
+from brokers.findings.silences.models import Origin, Silence
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Problem

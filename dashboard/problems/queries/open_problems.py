@@ -13,16 +13,16 @@ from itertools import islice
 
 from django.db.models import F
 
-from brokers.alerts.silences import get_active_silences
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
 from brokers.core.large_tables import match_unindexed
 from brokers.core.severity import RANKS, Severity
 from brokers.core.versions import Version
 from brokers.findings.codes import Code
-from brokers.findings.expected.matching import find_redundant_questions
 from brokers.findings.faults import KEY_LENGTH, ProblemIdentity
 from brokers.findings.models import Occurrence
+from brokers.findings.silences.matching import find_redundant_questions
+from brokers.findings.silences.periods import get_active_silences
 from brokers.polling.state import Condition
 from brokers.problems.broker_problems import (
     BrokerProblems,

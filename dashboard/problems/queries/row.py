@@ -11,7 +11,7 @@ from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.findings.events import ACKNOWLEDGED_BY
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.problems.acknowledgments import Acknowledgment
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.teams.models import Team

@@ -14,8 +14,8 @@ from brokers.core.text.queue_links import build_queue_url
 from brokers.core.text.wording import format_quantity
 from brokers.detection.detector import Schedule
 from brokers.detection.registry import get_detectors
-from brokers.findings.expected.models import Silence
 from brokers.findings.models import Occurrence, Source
+from brokers.findings.silences.models import Silence
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.routing.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
 from brokers.polling.state import Condition

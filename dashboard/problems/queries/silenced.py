@@ -8,16 +8,16 @@ from django.db.models import Count, Q, QuerySet
 from django.db.models.functions import Left
 from django.urls import reverse
 
-from brokers.alerts.silences import find_error, get_weekly_hours, with_period
 from brokers.core import clock
 from brokers.core.nul_characters import replace_nul_characters
 from brokers.core.text.formats import format_display_name, format_time_of_day
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.findings.codes import Code
-from brokers.findings.expected.levels import format_level
-from brokers.findings.expected.matching import describe_author
-from brokers.findings.expected.models import Origin, Silence, Until
 from brokers.findings.faults import FINDING_PREFIX
+from brokers.findings.silences.levels import format_level
+from brokers.findings.silences.matching import describe_author
+from brokers.findings.silences.models import Origin, Silence, Until
+from brokers.findings.silences.periods import find_error, get_weekly_hours, with_period
 from brokers.problems.links import get_problem_url
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from brokers.alerts.silences import find_error, select_unended_silences
 from brokers.findings.finding import Finding
+from brokers.findings.silences.periods import find_error, select_unended_silences
 from brokers.findings.system import SystemKind
 from dashboard.problems.system.fault import build_fault
 

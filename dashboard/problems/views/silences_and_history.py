@@ -8,9 +8,9 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.alerts.silences import get_weekly_hours
 from brokers.core import clock
-from brokers.findings.expected.models import Origin, Silence, Until
+from brokers.findings.silences.models import Origin, Silence, Until
+from brokers.findings.silences.periods import get_weekly_hours
 from brokers.registry.models import Broker
 from dashboard.access.actions.accepted_risks import revoke_risk_acceptance
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

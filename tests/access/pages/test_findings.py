@@ -13,7 +13,7 @@ from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.core.severity import Severity
 from brokers.detection.detectors import permissions
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index

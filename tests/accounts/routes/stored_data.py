@@ -15,11 +15,11 @@ from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_storage import create_access_plan
 from brokers.access.reviews.lifecycle import NewReview, start_review
 from brokers.access.trials.lifecycle import start_trial
-from brokers.alerts.silences import create_silence
-from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.clock import HOUR_MS, now_ms
-from brokers.findings.expected.models import Silence
 from brokers.findings.models import Occurrence
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import create_silence
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from brokers.jobs.models import Job, JobState
 from brokers.messages.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
 from brokers.messages.followed.models import AutoScanRule, CollectedQueue

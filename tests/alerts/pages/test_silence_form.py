@@ -9,7 +9,7 @@ import pytest
 from django.http import QueryDict
 from django.utils import timezone
 
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights

@@ -12,7 +12,7 @@ from brokers.core.versions import check_caches_once
 from brokers.detection import after_poll
 from brokers.detection.expectations.storage import delete_expectations, replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail

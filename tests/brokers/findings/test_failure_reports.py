@@ -15,7 +15,7 @@ from brokers.core.text.queue_links import build_queue_url
 from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.messages.reading.queue_lock import lock_queue
 from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.lag.time_lag import LagSource

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from brokers.alerts.files.rules_file import RulesFileError
 from brokers.core.severity import Severity
-from brokers.findings.expected.levels import suggest_upper_level
-from brokers.findings.expected.models import Silence
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence
+from brokers.findings.silences.levels import suggest_upper_level
+from brokers.findings.silences.models import Silence
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.teams_file import dump_teams, read_teams
 from dashboard.accounts.models import AuditEntry

@@ -3,9 +3,9 @@
 import pytest
 
 from brokers.core.severity import Severity
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
+from brokers.findings.silences.models import Silence
 from tests.support.warren.detectors import store_findings
 from tests.support.warren.notifying import store_occurrence
 from tests.support.warren.pages import Page

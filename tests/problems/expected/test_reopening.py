@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from brokers.core.severity import Severity
-from brokers.findings.expected.models import Silence
 from brokers.findings.finding import Finding
+from brokers.findings.silences.models import Silence
 from brokers.polling.models import PollState
 from dashboard.common.lists.page_builder import build_list_page
 from dashboard.topology.lists.exchanges import EXCHANGES

@@ -5,9 +5,9 @@ from msgspec.structs import replace
 
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.matching import build_expectation
-from brokers.findings.expected.models import Origin
 from brokers.findings.models import Occurrence
+from brokers.findings.silences.matching import build_expectation
+from brokers.findings.silences.models import Origin
 from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team
 from dashboard.accounts.models import Role

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from brokers.alerts.models import Channel, Notification, Recipient
-from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
+from brokers.findings.silences.periods import create_silence
 from brokers.notifications.channels.services import create_channel
 from brokers.notifications.delivery import send_due_notifications
 from brokers.registry.selection import NameSelection

@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 import pytest
 from msgspec.structs import replace
 
-from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
+from brokers.findings.silences.periods import create_silence
 from brokers.notifications.due_check import has_pending_notifications
 from brokers.problems.links import get_problem_url
 from brokers.registry.selection import NameSelection

@@ -8,9 +8,9 @@ from random import Random
 import pytest
 
 from brokers.alerts.models import Channel, Rule
-from brokers.alerts.silences import create_silence
-from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.clock import HOUR_MS
+from brokers.findings.silences.periods import create_silence
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.delivery import send_due_notifications
 from brokers.registry.selection import NameSelection

@@ -5,11 +5,11 @@ import datetime as dt
 import pytest
 
 from brokers.alerts.causes import is_message_loss
-from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.alerts.tasks import tidy
-from brokers.alerts.weekly_hours import WEEKDAYS
-from brokers.findings.expected.models import Silence
 from brokers.findings.faults import ProblemIdentity
+from brokers.findings.silences.models import Silence
+from brokers.findings.silences.periods import BrokerSilences, get_active_silences
+from brokers.findings.silences.weekly_hours import WEEKDAYS
 from brokers.findings.system import SystemKind
 from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.delivery import send_due_notifications

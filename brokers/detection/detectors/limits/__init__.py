@@ -13,8 +13,8 @@ from brokers.detection.detectors.limits.pressure import record_collapses, update
 from brokers.detection.detectors.limits.refusals import add_totals
 from brokers.detection.detectors.limits.state import DETECTOR_NAME, Resource, Scope, State
 from brokers.detection.detectors.limits.usage import measure_usage, record_active_users, refresh_limits
-from brokers.findings.expected.cache import load_expectations
 from brokers.findings.models import Source
+from brokers.findings.silences.cache import load_expectations
 
 # Every second check.
 _EVERY_MS: Final = 50_000

@@ -6,7 +6,7 @@ import pika
 import pytest
 
 from brokers.core import clock
-from brokers.findings.expected.models import Silence
+from brokers.findings.silences.models import Silence
 from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
 from brokers.messages.models import FailureGroup

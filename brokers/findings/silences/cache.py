@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from brokers.core.versions import Version, cache_until_changed
 from brokers.findings.codes import Code
-from brokers.findings.expected.models import Origin, Silence, Target
+from brokers.findings.silences.models import Origin, Silence, Target
 
 
 @dataclass(frozen=True, slots=True)

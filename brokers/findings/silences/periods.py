@@ -7,16 +7,15 @@ from functools import lru_cache
 
 from django.db.models import QuerySet
 
-from brokers.alerts.models import NAME_LENGTH
-from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.core.versions import Version
-from brokers.findings.expected.models import NO_END_MS, Silence, Until, create_version
 from brokers.findings.faults import ProblemIdentity
+from brokers.findings.silences.models import NO_END_MS, Silence, Until, create_version
+from brokers.findings.silences.weekly_hours import WeeklyHours
 from brokers.metrics.series.work_queues import WorkQueueLookup
 from brokers.registry.models import Broker
-from brokers.registry.selection import EVERYTHING, NameSelection
+from brokers.registry.selection import EVERYTHING, NAME_LENGTH, NameSelection
 
 _REASON_MOST = 2000
 LONGEST_MS = 366 * DAY_MS

@@ -1,7 +1,7 @@
 import django.db.models.deletion
 from django.db import migrations, models
 
-import brokers.findings.expected.models
+import brokers.findings.silences.models
 
 CASCADE = django.db.models.deletion.CASCADE
 ORIGINS = [(name, name.replace("_", " ").title()) for name in ("user", "risk", "team", "work_pattern", "question", "rejected")]
@@ -37,7 +37,7 @@ ADDED = {
     "broker": models.ForeignKey(null=True, on_delete=CASCADE, related_name="silences", to="registry.broker"),
     "origin": models.CharField(choices=ORIGINS, default="user", max_length=12),
     "until": models.CharField(choices=ENDS, default="time", max_length=10),
-    "version": models.PositiveIntegerField(default=brokers.findings.expected.models.create_version),
+    "version": models.PositiveIntegerField(default=brokers.findings.silences.models.create_version),
     **{name: models.TextField(blank=True, default="") for name in ("name", "unit", "exceeded_reason")},
     **{name: models.BooleanField(default=False) for name in ("recurring", "may_be_intended")},
     **{name: models.FloatField(null=True) for name in ("up_to", "level")},

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from brokers.core.severity import RANKS, Severity
 from brokers.findings.codes import Code
-from brokers.findings.expected.cache import Expectations
-from brokers.findings.expected.levels import format_level, suggest_upper_level
-from brokers.findings.expected.models import Origin, Silence, Target, Until
 from brokers.findings.finding import Finding, Verdict
+from brokers.findings.silences.cache import Expectations
+from brokers.findings.silences.levels import format_level, suggest_upper_level
+from brokers.findings.silences.models import Origin, Silence, Target, Until
 
 # A fault has already proved to be lasting or serious when it reopens.
 _REOPENED_DELAY_MS = 30_000

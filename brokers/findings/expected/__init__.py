@@ -1,1 +1,0 @@
-"""The faults that users have marked as expected."""

@@ -1,8 +1,0 @@
-"""Django app configuration for brokers.findings.expected."""
-
-from django.apps import AppConfig
-
-
-class ExpectedConfig(AppConfig):
-    name = "brokers.findings.expected"
-    label = "health"
