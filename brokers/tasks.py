@@ -17,7 +17,7 @@ from brokers.detection.registry import get_detectors
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence
 from brokers.jobs.periodic.parts import run_part
-from brokers.jobs.periodic.runner import is_resting, run_task
+from brokers.jobs.periodic.runner import charge_cpu_time, is_resting, run_task
 from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.polling.models import PollState
@@ -52,8 +52,10 @@ def poll(broker_id: int, token: str) -> str:
     else:
         has_news = PollState.objects.filter(broker_id=broker_id, failures=UNREACHABLE_FAILURES).exists()
     if has_news and not is_resting(TRACK):
-        problems = track_problems(clock.now_ms())
-        notify(problems)
+        with charge_cpu_time(TRACK):
+            track_all = partial(track_problems, clock.now_ms())
+            problems = run_part(TRACK.label, 0, track_all, default=(), threads=TRACK.threads)
+            notify(problems)
     return attempt.outcome
 
 

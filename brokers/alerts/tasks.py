@@ -5,7 +5,7 @@ from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipie
 from brokers.core import clock
 from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.core.clock import DAY_MS
-from brokers.findings.silences.models import Silence
+from brokers.findings.silences.models import Silence, Until
 
 # Alerts that never fired are kept only briefly.
 KEEPS_PENDING_MS = 2 * DAY_MS
@@ -22,11 +22,13 @@ def tidy() -> int:
     ended = Alert.objects.filter(state=AlertPhase.ENDED, ended_ms__lt=now - KEEPS_MS)
     never_fired = Alert.objects.exclude(state__in=OPEN).filter(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS)
     silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS)
+    without_group = Silence.objects.filter(until=Until.UNDONE, groups=None, created_ms__lt=now - DAY_MS)
     return (
         delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
         + delete_in_batches(ended)
         + delete_in_batches(never_fired)
         + delete_in_batches(silences)
+        + delete_in_batches(without_group)
         + delete_in_batches(
             Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
         )

@@ -23,3 +23,8 @@ ALERT_SEVERITIES: dict[str, str] = {
 
 def get_highest_severity(severities: Iterable[str]) -> str:
     return str(min(severities, key=RANKS.__getitem__))
+
+
+def is_as_severe(stored: str, severity: str) -> bool:
+    """Return whether a stored severity is at least as high as another. An empty or damaged one isn't."""
+    return stored in RANKS and RANKS[stored] <= RANKS[severity]

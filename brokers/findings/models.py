@@ -5,6 +5,7 @@ from typing import ClassVar
 from django.db import models
 from django.db.models import Q
 
+from brokers.core.severity import is_as_severe
 from brokers.findings.faults import KEY_LENGTH, ProblemIdentity
 from brokers.registry.models import Broker
 
@@ -102,6 +103,11 @@ class Occurrence(models.Model):
             models.Index(fields=["key", "ended_ms"], name="occurrence_by_key_end"),
             models.Index(fields=["broker", "since_ms"], name="occurrence_by_start"),
         ]
+
+    @property
+    def is_acknowledged(self) -> bool:
+        """Whether the acknowledgment covers the recorded severity."""
+        return is_as_severe(self.acknowledged_severity, self.severity)
 
     @property
     def problem_identity(self) -> ProblemIdentity:

@@ -115,7 +115,7 @@ def get_due_notifications(rejected: Collection[int] = ()) -> QuerySet[Notificati
 
     A notification is not ready while an earlier one for the same channel and group is pending. This ensures that
     "resolved" never arrives before "firing". The exceptions are the IDs in `rejected`, which the receiver has just
-    rejected: if it accepts the next notification, it is working, and will never accept those.
+    rejected: if it accepts the next notification, it is working, and may never accept those.
     """
     now = clock.now_ms()
     before = Notification.objects.filter(
@@ -260,7 +260,7 @@ def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple
             return message, True  # these incidents are resolved, even if new alerts have fired since
         return message, not rows.filter(group=notification.group, sent_ms__gt=notification.created_ms).exists()
     if notification.group.startswith(SYSTEM_GROUP_PREFIX):
-        return message, _is_current_system_notification(notification)
+        return message, not _select_successors(notification).exists()
     if notification.kind != Notification.Kind.FIRING:
         return message, True
     firing = {alert or -pk for alert, pk in rows.filter(notification=notification).values_list("alert", "pk")}
@@ -268,12 +268,10 @@ def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple
     return msgspec.structs.replace(message, objects=objects, count=len(firing)), bool(firing)
 
 
-def _is_current_system_notification(notification: Notification) -> bool:
-    """Return whether the channel has no newer notification about the system problem, such as its resolution."""
-    newer = Notification.objects.filter(
-        channel=notification.channel_id, group=notification.group, pk__gt=notification.pk
-    )
-    return not newer.exists()
+def _select_successors(notification: Notification) -> QuerySet[Notification]:
+    """Return the channel's newer notifications of the same group, such as a resolution."""
+    newer = Notification.objects.filter(channel=notification.channel_id, pk__gt=notification.pk)
+    return newer.filter(group=notification.group).exclude(group="")
 
 
 def _record_attempt(notification: Notification, lease: Lease, receipt: DeliveryResult, began_ms: int) -> None:
@@ -302,7 +300,8 @@ def _schedule_next_attempt(notification: Notification, receipt: DeliveryResult, 
     # The attempts include this one. After two copies, the message has probably arrived.
     if receipt.is_unconfirmed and notification.attempts.filter(error=receipt.detail).count() > 1:
         return {"outcome": Outcome.SENT, "next_try_ms": None}
-    if notification.kind == Notification.Kind.TEST or now - notification.created_ms >= GIVEN_UP_AFTER_MS:
+    is_last = notification.kind == Notification.Kind.TEST or now - notification.created_ms >= GIVEN_UP_AFTER_MS
+    if is_last or (receipt.is_refused and _select_successors(notification).filter(outcome=Outcome.SENT).exists()):
         has_reached_anyone = notification.outcome == Outcome.SENT or receipt.missing
         return {"outcome": Outcome.SENT if has_reached_anyone else Outcome.GIVEN_UP, "next_try_ms": None}
     again_ms = now + (receipt.again_ms or compute_backoff_ms(notification.tries + 1))
@@ -322,9 +321,10 @@ def _reschedule_pending_notifications(notification: Notification, receipt: Deliv
         pending.filter(next_try_ms__lte=now).update(next_try_ms=now + (receipt.again_ms or FIRST_WAIT_MS))
         pending.filter(created_ms__lte=now - GIVEN_UP_AFTER_MS).update(outcome=Outcome.GIVEN_UP, next_try_ms=None)
     elif notification.group and not receipt.is_refused:
-        # These were rejected, and would now arrive out of order.
+        # These were rejected, perhaps just before an outage ended. A late "firing" could follow its resolution.
         overtaken = pending.filter(group=notification.group, pk__lt=notification.pk)
-        overtaken.update(outcome=Outcome.GIVEN_UP, next_try_ms=None)
+        overtaken.exclude(kind=Notification.Kind.RESOLVED).update(outcome=Outcome.GIVEN_UP, next_try_ms=None)
+        overtaken.update(next_try_ms=now)
     if receipt.is_delivered:
         pending.filter(channel__failing_since_ms__lte=now - LONG_FAILURE_MS, next_try_ms__gt=now).update(
             next_try_ms=now

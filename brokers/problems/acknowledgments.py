@@ -8,7 +8,7 @@ from typing import NamedTuple
 from django.db import transaction
 
 from brokers.alerts.models import Alert
-from brokers.core.severity import RANKS
+from brokers.core.severity import is_as_severe
 from brokers.findings.models import INCIDENT_SCOPES, AcknowledgmentScope, Occurrence
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import RELATED_MS, is_aftermath, is_loss
@@ -87,6 +87,8 @@ def admit_alerts(problems: Sequence[Problem], now_ms: int, *, after_gap: bool) -
         if stored.acknowledged_ms is None:
             _keep_acknowledgment(problem, [one.occurrence_id for one in new if one.occurrence_id], now_ms)
             continue
+        if any(one.occurrence_id == stored.id for one in problem.alerts):
+            continue  # What was acknowledged has lasted throughout.
         ended = Alert.objects.filter(occurrence=stored.id, rule__in=[one.rule for one in new], ended_ms__isnull=False)
         # While tracking was stopped, the acknowledged problem may have been resolved.
         if after_gap or ended.exists():
@@ -163,7 +165,7 @@ def _find_covering_acknowledgment(problem: Problem, members: Sequence[Problem], 
     for member, row in _load_records(acknowledged):
         if row.acknowledged_ms is None or row.acknowledged_scope not in INCIDENT_SCOPES:
             continue
-        if RANKS[row.acknowledged_severity] > RANKS[problem.severity]:
+        if not is_as_severe(row.acknowledged_severity, problem.severity):
             continue
         if not is_aftermath(member) or now_ms - row.acknowledged_ms <= RELATED_MS:
             return Acknowledgment(row.acknowledged_ms, row.acknowledged_by, row.comment, AcknowledgmentScope.INHERITED)

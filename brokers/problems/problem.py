@@ -8,7 +8,7 @@ from django.db import models
 
 from brokers.alerts.causes import is_message_loss
 from brokers.alerts.models import AlertPhase, Rule
-from brokers.core.severity import RANKS, Severity
+from brokers.core.severity import RANKS, Severity, is_as_severe
 from brokers.detection.registry import get_source
 from brokers.findings.codes import Code
 from brokers.findings.faults import ProblemIdentity
@@ -153,6 +153,16 @@ class Problem:
         return self.alert.rule.measure in THRESHOLD_METRICS and self.detection.severity == self.alert.severity
 
     @property
+    def title_since_ms(self) -> int | None:
+        """When the symptom that pages show as the title began."""
+        return self.alert.began_ms if self.alert and not self.is_named_by_finding else self.symptom_ms
+
+    @property
+    def belongs_in_history(self) -> bool:
+        """An alert that was acknowledged but never fired doesn't."""
+        return not self.is_recommendation and not (self.alert and self.alert.is_pending)
+
+    @property
     def lacks_data(self) -> bool:
         """Whether the problem was open when Warren last had data from its broker."""
         return self.finding is None and self.alert is None and self.status is ProblemStatus.SUPPRESSED
@@ -196,7 +206,7 @@ class Problem:
     @property
     def is_recommendation(self) -> bool:
         """Whether the problem needs no action today. Recommendations never notify."""
-        if self.notifying or self.source == Source.ALERT:
+        if self.notifying or self.alert:
             return False
         if self.stored and not self.finding:
             return not self.stored.needs_action
@@ -235,12 +245,12 @@ class Problem:
         stored = self.stored
         if stored is None or stored.acknowledged_ms is None or (alert and alert.occurrence_id != stored.id):
             return False
-        return RANKS[stored.acknowledged_severity] <= RANKS[severity]
+        return is_as_severe(stored.acknowledged_severity, severity)
 
     def find_silence(self, severity: str, rule: Rule | None = None) -> Silence | None:
         """Return a silence that covers a rule's alert, or else the whole problem, at this severity."""
         own = (one for one in self.silences if one.rule_id in {None, rule and rule.pk})
-        return next((one for one in own if not one.severity or RANKS[one.severity] <= RANKS[severity]), None)
+        return next((one for one in own if not one.severity or is_as_severe(one.severity, severity)), None)
 
     def get_ownership(self, owners: Owners) -> Ownership:
         fault = self.fault

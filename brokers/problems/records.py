@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from itertools import batched
 
 from brokers.alerts.models import Alert
+from brokers.detection.registry import get_source
 from brokers.findings.models import Occurrence
 from brokers.problems.merge import set_severity_and_status
 from brokers.problems.problem import MEASURED, Problem
@@ -20,7 +21,7 @@ def open_records(problems: Sequence[Problem], now_ms: int, *, after_gap: bool) -
             key=problem.fault.key,
             **problem.fault._asdict() | {"broker_id": problem.fault.broker_id or None},
             **describe_worst_symptom(problem, now_ms),
-            needs_action=not problem.is_recommendation,
+            needs_action=problem.belongs_in_history,
             started_ms=problem.since_ms or now_ms,
             started_before=problem.since_before or (after_gap and problem.since_ms is None),
             symptom=problem.finding.title if problem.finding else "",
@@ -35,10 +36,12 @@ def open_records(problems: Sequence[Problem], now_ms: int, *, after_gap: bool) -
 def describe_worst_symptom(problem: Problem, now_ms: int) -> dict[str, object]:
     """Return the columns that history shows. The text of a measured problem changes too often to store."""
     finding = problem.finding
-    since_ms = problem.alert.began_ms if problem.alert else problem.symptom_ms or now_ms
     columns = {"source": problem.source, "severity": problem.severity.value, "title": problem.title}
-    has_text = finding and (finding.is_event or problem.source not in MEASURED)
-    return columns | {"since_ms": since_ms} | {name: getattr(finding, name) for name in _TEXT if has_text}
+    if finding and problem.is_named_by_finding:
+        columns |= {"source": get_source(finding), "title": finding.title}
+    has_text = finding and (finding.is_event or columns["source"] not in MEASURED)
+    text = {name: getattr(finding, name) for name in _TEXT if has_text}
+    return {**columns, **text, "since_ms": problem.title_since_ms or now_ms}
 
 
 def update_records(ids: Iterable[int], **values: object) -> None:

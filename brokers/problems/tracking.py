@@ -16,7 +16,7 @@ from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.finding import Finding
-from brokers.findings.models import SYSTEM, TRACKING_RECORD, DetectorRecord, Occurrence
+from brokers.findings.models import SYSTEM, TRACKING_RECORD, DetectorRecord, Occurrence, Source
 from brokers.findings.silences.matching import describe_ending
 from brokers.jobs.periodic.parts import isolate_row, run_part
 from brokers.problems.acknowledgments import admit_alerts, update_acknowledgments
@@ -162,7 +162,7 @@ class Tracker:
         elif finding and not verdict and text.is_marked:
             # The mark was undone, or the fault has exceeded it.
             changes |= {"ending": "", "is_marked": False}
-        if not row.needs_action and not problem.is_recommendation:
+        if not row.needs_action and problem.belongs_in_history:
             changes["needs_action"] = True
         return changes
 
@@ -174,10 +174,12 @@ class Tracker:
         if (total := _describe_total(problem)) not in {"", text.detail}:
             changes["detail"] = total
         worst = describe_worst_symptom(problem, self._now_ms)
-        shown = (problem.severity, problem.title, worst.get("detail"), worst.get("error"))
+        shown = (problem.severity, worst["title"], worst.get("detail"), worst.get("error"))
         has_new_text = "detail" in worst and shown != (row.severity, row.title, text.detail, text.error)
-        has_stopped = "symptom" in changes and problem.failed_health_check in STOPPAGES and not problem.alert
-        if has_new_text or RANKS[problem.severity] < RANKS[row.severity] + has_stopped:
+        # At the same severity, a stoppage says more than another symptom, and any symptom more than a threshold.
+        says_more = problem.failed_health_check in STOPPAGES or row.source == Source.ALERT
+        is_renamed = "symptom" in changes and says_more and worst["source"] != Source.ALERT
+        if has_new_text or RANKS[problem.severity] < RANKS[row.severity] + is_renamed:
             changes |= worst
         return changes
 

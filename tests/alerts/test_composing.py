@@ -65,7 +65,7 @@ def test_many_alerts_are_grouped_into_one_notification(settings: Any) -> None:
     end_alerts(joined[1], at_ms=NOW + 7 * MINUTE, ended_by="gone")
     assert queue_notifications(NOW + 7 * MINUTE) == 1
     assert list_notifications() == [("on-call", "firing", 500), ("on-call", "firing", 2), ("on-call", "resolved", 502)]
-    assert Notification.objects.last().message["link"] == "/history"
+    assert Notification.objects.last().message["link"].startswith(f"/brokers/{Broker.objects.get().pk}/history?from=")
     assert not has_pending_notifications(NOW + 7 * MINUTE)
 
 
@@ -92,7 +92,7 @@ def test_reminders_are_sent_unless_alert_is_acknowledged() -> None:
     make_webhook(fallback=True)
     shop = make_broker("shop")
     make_alerts(make_rule("Orders wait"), shop, "a", "b")
-    make_alerts(make_rule("Mails wait"), shop, "a")
+    make_alerts(make_rule("Mails wait"), shop, "c")
     make_alerts(make_rule("Of little interest", severity="notice"), shop, "a")
     assert queue_notifications(NOW + MINUTE) == 3
     acknowledge(*Alert.objects.filter(rule__name="Mails wait"))
@@ -153,7 +153,7 @@ def test_only_a_rise_in_severity_is_sent(before, after, sent) -> None:
     queue_notifications(NOW + 20 * MINUTE)
     messages = [deserialize_notification(row.message) for row in Notification.objects.order_by("pk")]
     assert [message.title.partition(":")[0] for message in messages] == sent
-    assert [build_alerts(message, NOW)[0]["labels"]["severity"] for message in messages[-2:]] == ["critical"] * 2
+    assert [next(build_alerts(one, NOW))["labels"]["severity"] for one in messages[-2:]] == ["critical"] * 2
     assert len({message.incidents for message in messages[:-1]}) == len(sent) - 1
 
 
@@ -372,6 +372,7 @@ def test_delayed_notification_shows_the_current_value() -> None:
     evaluate_rules(shop.pk)
     queue_notifications(start + MINUTE)
     Silence.objects.create(reason="Known", created_ms=start, starts_ms=start + MINUTE, ends_ms=start + 20 * MINUTE)
+    queue_notifications(start + 2 * MINUTE)
     # The last value is below the threshold, and the alert still fires.
     for place, ready in ((238, 9000), (239, 7000), (240, 90)):
         histories.poll(shop, place, ready=[ready])

@@ -10,7 +10,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.problems.links import get_alerts_url
 from brokers.problems.tracking import GRACE_MS, track_problems
-from brokers.registry.slots import assign_object_ids
+from brokers.registry.slots import ObjectName, assign_object_ids
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems
@@ -32,7 +32,7 @@ HEALTHY = snapshot_queue("a", "orders", ready=0, unacked=0, consumers=1)
 def test_start_time_of_a_preexisting_problem_is_marked_inexact() -> None:
     broker = make_broker("shop")
     # The queue is as old as Warren's knowledge of its vhost.
-    assign_object_ids(broker, "queue", [("a", "old")], now_ms() - HOUR_MS - 1000)
+    assign_object_ids(broker, "queue", [ObjectName("a", "old")], now_ms() - HOUR_MS - 1000)
     store_poll(queue_without_consumers("a", "old", 50), HEALTHY, broker=broker)
     first_ms, now = get_latest_snapshot(broker.pk).at_ms, now_ms()
     track_problems(now)

@@ -1,5 +1,6 @@
 """Alerts, their state changes, and the evaluation state of each broker. Times are Unix milliseconds."""
 
+import math
 from typing import ClassVar
 
 from django.db import models
@@ -8,7 +9,7 @@ from django.db.models import Q
 from brokers.alerts.models.rules import (
     Rule,
 )
-from brokers.core.severity import ALERT_SEVERITIES, RANKS
+from brokers.core.severity import ALERT_SEVERITIES, is_as_severe
 from brokers.findings.models import Occurrence
 from brokers.registry.models import Broker
 from brokers.registry.selection import NAME_LENGTH
@@ -78,9 +79,9 @@ class Alert(models.Model):
     def acknowledged_problem(self) -> Occurrence | None:
         """The record of the alert's problem, if its acknowledgment covers the alert."""
         problem = self.occurrence
-        if problem is None or problem.acknowledged_ms is None:
+        if problem is None or problem.acknowledged_ms is None or problem.acknowledged_ms > (self.ended_ms or math.inf):
             return None
-        return problem if RANKS[problem.acknowledged_severity] <= RANKS[self.severity] else None
+        return problem if is_as_severe(problem.acknowledged_severity, self.severity) else None
 
 
 class Change(models.Model):

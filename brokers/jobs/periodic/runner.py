@@ -1,7 +1,8 @@
 """Decides whether a periodic task is due, and runs it."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
@@ -59,13 +60,20 @@ def run_task(task: PeriodicTask, *arguments: Any) -> None:
     """Run a task and store its result. If there are arguments, the first is a broker ID."""
     if is_resting(task):
         return
+    with charge_cpu_time(task):
+        if arguments or not task.brokers:
+            _run_once(task, *arguments, threads=task.threads)
+        else:
+            with store_part_results(task.label):
+                run = partial(_run_for_each_broker, task)
+                run_part(task.label, 0, run, default=None, limit_s=task.limit_s, threads=task.threads)
+
+
+@contextmanager
+def charge_cpu_time(task: PeriodicTask) -> Iterator[None]:
+    """Let a task rest after the block, for long enough to keep to its share."""
     began = time.thread_time()
-    if arguments or not task.brokers:
-        _run_once(task, *arguments, threads=task.threads)
-    else:
-        with store_part_results(task.label):
-            run = partial(_run_for_each_broker, task)
-            run_part(task.label, 0, run, default=None, limit_s=task.limit_s, threads=task.threads)
+    yield
     if task.cpu_share:
         pause_s = min(_LONGEST_PAUSE_S, (time.thread_time() - began) / task.cpu_share)
         _paused_until[task.name] = clock.monotonic() + pause_s

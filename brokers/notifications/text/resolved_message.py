@@ -52,12 +52,16 @@ def build_resolved_message(
     return layout.build_message(Notification.Kind.RESOLVED, prefix, subjects, more, now_ms)
 
 
-def _get_alerts_path(alerts: Sequence[Alert]) -> str:
-    return (
-        get_alerts_url(alerts)
-        if len(alerts) == 1
-        else reverse("pages:broker_alert_history", args=[alerts[0].broker_id])
+def _get_history_path(broker_id: int, ended: Sequence[Alert | Recipient]) -> str:
+    """Return History for the time in which these were open."""
+    period = {"from": min(one.began_ms for one in ended), "to": max(one.ended_ms or 0 for one in ended) or None}
+    return reverse(
+        "pages:broker_alert_history", args=[broker_id], query={name: at for name, at in period.items() if at}
     )
+
+
+def _get_alerts_path(alerts: Sequence[Alert]) -> str:
+    return get_alerts_url(alerts) if len(alerts) == 1 else _get_history_path(alerts[0].broker_id, alerts)
 
 
 def is_leftover(row: Recipient) -> bool:
@@ -163,7 +167,7 @@ def _describe_problems(
             return text
         return f"{text.removesuffix('.')}. Still open: {other.title} ({other.severity})"
 
-    path = reverse("pages:broker_alert_history", args=[first.broker_id])
+    path = _get_history_path(first.broker_id, rows)
     if len(by_line) == 1 or len(layout.list_source_queues(rows)) == 1:
         path = reverse("pages:problem", args=[first.broker_id, first.problem_key])
     subjects = layout.describe_problems(listed, describe, first.title, first.broker.name, path)

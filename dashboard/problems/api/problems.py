@@ -1,6 +1,7 @@
 """`/problems`: health checks, alerts, advice and permission findings as one list."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Any
 
@@ -31,7 +32,7 @@ from dashboard.core.time_range.period import Period
 from dashboard.problems.actions import problems as acting
 from dashboard.problems.queries.details import build_problem_details
 from dashboard.problems.queries.export import iter_csv_chunks
-from dashboard.problems.queries.filters import Filters, filter_by_owner
+from dashboard.problems.queries.filters import NO_OWNER, Filters, filter_by_owner
 from dashboard.problems.queries.groups import select_operable_problems
 from dashboard.problems.queries.open_problems import (
     OpenProblems,
@@ -42,6 +43,7 @@ from dashboard.problems.queries.open_problems import (
 from dashboard.problems.queries.problem_page import build_single_row
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.problems.queries.rows import build_problem_rows
+from dashboard.problems.queries.system_problems import SystemProblemRow, filter_system_problems
 
 router = Router(tags=["problems"])
 _ONE = "/brokers/{id:broker_id}/problems/{key}"
@@ -162,25 +164,36 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
 
 @router.get("/problems.csv", operation_id="export_problems", summary="Export problems as CSV", openapi_extra=_CSV)
 def export_problems(request: HttpRequest, query: Query[ProblemFilters]) -> StreamingHttpResponse:
-    """Export every problem that `GET /problems` lists with the same filters."""
+    """Export every problem that `GET /problems` lists with the same filters, followed by Warren's own."""
     rights = get_api_rights(request)
-    _, listed = _select_problems(rights, query)
-    return streaming.build_download_response(request, rights, iter_csv_chunks(listed), "text/csv", "problems.csv")
+    problems, listed = _select_problems(rights, query)
+    system: list[SystemProblemRow] = []
+    if query.owner in {"", NO_OWNER} and not (query.recommendation or query.incident):
+        filters = _read_filters(query)
+        system += filter_system_problems(rights, problems.system, filters, limit=None)
+        if not query.status and (query.from_ or query.to):
+            system += filter_system_problems(rights, (), replace(filters, status=ProblemStatus.RESOLVED), limit=None)
+    chunks = iter_csv_chunks(listed, system)
+    return streaming.build_download_response(request, rights, chunks, "text/csv", "problems.csv")
 
 
-def _select_problems(rights: Rights, query: ProblemFilters) -> tuple[OpenProblems, Sequence[Problem]]:
-    now_ms = clock.now_ms()
-    if query.broker_id is not None:
-        get_broker_or_404(rights, query.broker_id)
+def _read_filters(query: ProblemFilters) -> Filters:
     period = Period(
         timestamps.parse_timestamp_field("from", query.from_), timestamps.parse_timestamp_field("to", query.to)
     )
     if period.end_ms is not None and (period.start_ms or 0) > period.end_ms:
         raise ProblemError(422, errors={"from": "`from` must not be later than `to`."})
-    filters = Filters.from_query_params(dict(query), period if period.is_limited else Period(now_ms - _RESOLVED_MS))
-    problems = list_open_problems(rights, query.broker_id, query.vhost, now_ms)
-    candidates = list(problems.all if query.status or period.is_limited else problems.active)
-    if query.status is ProblemStatus.RESOLVED or period.is_limited:
+    recent = Period(clock.now_ms() - _RESOLVED_MS)
+    return Filters.from_query_params(dict(query), period if period.is_limited else recent)
+
+
+def _select_problems(rights: Rights, query: ProblemFilters) -> tuple[OpenProblems, Sequence[Problem]]:
+    if query.broker_id is not None:
+        get_broker_or_404(rights, query.broker_id)
+    filters, has_range = _read_filters(query), bool(query.from_ or query.to)
+    problems = list_open_problems(rights, query.broker_id, query.vhost, clock.now_ms())
+    candidates = list(problems.all if query.status or has_range else problems.active)
+    if query.status is ProblemStatus.RESOLVED or has_range:
         candidates += list_resolved_problems(rights, problems, query.vhost, filters, None)
     listed = filter_by_owner(filters.filter_problems(candidates), query.owner, get_user_team_ids(rights.user_id))
     return problems, [

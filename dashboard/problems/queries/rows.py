@@ -106,7 +106,7 @@ def _build_row(
     fault = problem.fault
     finding = problem.finding
     title, detail = describe_problem(facts, problem, occurrence)
-    since_ms = problem.alert.began_ms if problem.alert and not problem.is_named_by_finding else problem.symptom_ms
+    since_ms = problem.title_since_ms
     if _is_outdated(facts, problem):
         detail = f"No current data. At the last check: {detail}" if detail else "No current data."
     elif finding and finding.last_loss_ms and (minutes := (now_ms - finding.last_loss_ms) // MINUTE_MS) > 0:

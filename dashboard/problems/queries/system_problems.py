@@ -59,13 +59,13 @@ def find_system_problem(rights: Rights, problem_id: int) -> SystemProblemRow | N
 
 
 def filter_system_problems(
-    rights: Rights, rows: Iterable[SystemProblemRow], filters: Filters
+    rights: Rights, rows: Iterable[SystemProblemRow], filters: Filters, limit: int | None = _MOST_RESOLVED
 ) -> tuple[SystemProblemRow, ...]:
     """Apply all filters except `owner` to the open `rows`, or to the latest resolved problems."""
     if filters.source or filters.rule or filters.group:
         return ()
     if filters.status == ProblemStatus.RESOLVED:
-        rows = _build_rows(rights, filters.select_ended(_get_visible(rights))[:_MOST_RESOLVED])
+        rows = _build_rows(rights, filters.select_ended(_get_visible(rights))[:limit])
     words = filters.q.casefold().split()
     return tuple(
         row
@@ -95,8 +95,8 @@ def _build_rows(rights: Rights, problems: Iterable[Occurrence]) -> tuple[SystemP
             advice=problem.advice,
             started_ms=problem.started_ms,
             ended_ms=problem.ended_ms,
-            acknowledged_ms=problem.acknowledged_ms,
-            acknowledged_by=problem.acknowledged_by,
+            acknowledged_ms=problem.acknowledged_ms if problem.is_acknowledged else None,
+            acknowledged_by=problem.acknowledged_by if problem.is_acknowledged else "",
             comment=problem.comment,
             may_operate=problem.ended_ms is None and rights.has_role(Role.OPERATOR),
             is_resolving=problem.ended_ms is None and problem.missing_ms is not None,

@@ -7,7 +7,7 @@ from django.db.models import QuerySet
 from msgspec.structs import replace
 
 from brokers.alerts.models import Channel, Notification
-from brokers.core.severity import Severity
+from brokers.core.severity import Severity, is_as_severe
 from brokers.findings.models import Occurrence
 from brokers.findings.system import SYSTEM_GROUP_PREFIX, SystemKind
 from brokers.notifications.due_check import get_reminder_cutoff_ms
@@ -37,6 +37,8 @@ def list_working_channels(now_ms: int) -> tuple[list[Channel], list[Channel]]:
 
 def notify_about_problem(problem: Occurrence, now_ms: int) -> None:
     """Queue the first notifications, reminders or resolutions that are due."""
+    if problem.missing_ms and not problem.ended_ms:
+        return
     unresolved: dict[int, list[Notification]] = defaultdict(list)
     for row in get_notifications(problem, now_ms):
         unresolved[row.channel_id].append(row)
@@ -84,7 +86,7 @@ def choose_system_channels(
 
 
 def _is_due(problem: Occurrence, channel: Channel, latest: Notification | None, now_ms: int) -> bool:
-    is_acknowledged = problem.acknowledged_ms is not None
+    is_acknowledged = problem.is_acknowledged
     if latest is None:
         return not is_acknowledged and not is_left_to_brokers(problem, channel, now_ms)
     if latest.outcome == Outcome.GIVEN_UP:
@@ -93,5 +95,7 @@ def _is_due(problem: Occurrence, channel: Channel, latest: Notification | None, 
         # This report is the only trace of those alerts, so an acknowledgment doesn't stop it.
         has_waited = now_ms - latest.created_ms >= FAILS_MS
         return has_waited and has_lost_alerts(int(problem.code), latest.created_ms, now_ms)
+    if not is_as_severe(latest.message["severity"], problem.severity):
+        return not is_acknowledged
     needs_reminder = problem.severity == Severity.CRITICAL and not is_acknowledged
     return needs_reminder and latest.outcome == Outcome.SENT and latest.created_ms <= get_reminder_cutoff_ms(now_ms)

@@ -121,7 +121,7 @@ class SystemStatus:
         """Return whether a fault's problem is neither acknowledged, nor delivered, nor about to be delivered."""
         problem = next((one for one in self.problems if (one.kind, one.code) == (kind, code)), None)
         reports = list(get_notifications(problem, self.now_ms).defer("message")) if problem else []
-        if (problem and problem.acknowledged_ms) or any(one.outcome == Notification.Outcome.SENT for one in reports):
+        if (problem and problem.is_acknowledged) or any(one.outcome == Notification.Outcome.SENT for one in reports):
             return False
         # A task can take as long as a channel to count as failing, because polls can be five minutes apart.
         found_ms = problem.detected_ms if problem else (since_ms or 0) + FAILS_MS

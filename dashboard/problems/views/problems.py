@@ -100,6 +100,7 @@ def _build_csv_url(broker_id: int | None, vhost: str, filters: Filters) -> str:
         "to": period.end_ms and format_iso_timestamp(period.end_ms),
     }
     query = {"broker_id": broker_id, "vhost": vhost, "recommendation": "false", **filters.params, **times}
+    query |= {"rule": None, "group": None}  # History has no such filters.
     return f"{API_ROOT}/problems.csv?{urlencode({name: value for name, value in query.items() if value})}"
 
 

@@ -4,9 +4,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby, islice
 
-from django.db.models import Q
+from django.db.models import Exists, OuterRef, Q
 from django.urls import reverse
 
+from brokers.alerts.models import Alert
 from brokers.core.large_tables import iter_in_pages
 from brokers.core.text.wording import format_quantity
 from brokers.findings.codes import Code
@@ -25,8 +26,9 @@ def read_problem_events(selection: EventSelection) -> Iterator[Event]:
     rows = Occurrence.objects.filter(
         selection.build_period_filter("since_ms"), selection.build_search_filter("title", "name"), needs_action=True
     )
-    # The alarm that blocked the publishers has its own occurrence.
-    rows = rows.exclude(source=Source.ALERT).exclude(code=Code.PUBLISHERS_BLOCKED)
+    # The alarm that blocked the publishers has its own occurrence. A deleted rule has no alerts left.
+    has_own_event = Q(Exists(Alert.objects.filter(occurrence=OuterRef("pk"))), source=Source.ALERT)
+    rows = rows.exclude(has_own_event).exclude(code=Code.PUBLISHERS_BLOCKED)
     if not selection.open_alerts:
         rows = rows.exclude(ended_ms=None)
     for visible in _iter_visibility_filters(selection):

@@ -45,6 +45,7 @@ class Received(NamedTuple):
     ended_ms: int | None
     problem: str
     link: str
+    objects: int
 
 
 def parse_ms(text):
@@ -62,7 +63,7 @@ class Site(Cluster):
         self.truth, self.received = defaultdict(list), []
         # The queue, start and end of each silence, by ID.
         self.silences = {}
-        self._receiver = receiver
+        self._receiver, self._recovering = receiver, set()
         receiver.answer = self._receive
         for name in CHANNELS:
             make_webhook(name, f"http://127.0.0.1:{receiver.port}/{name}", fallback=name == "ops")
@@ -105,7 +106,7 @@ class Site(Cluster):
     def save_rule(self, name, fields, is_file) -> None:
         rule = {"name": name, "measure": "ready", "notify_owners": True, **fields}
         if is_file:
-            self.call("POST", "/alerts/rule-file/apply", {"rules": [rule]})
+            self.call("POST", "/alerts/rule-file/apply", [rule])
         elif name in self.rules:
             self.call("PUT", self._find_rule_path(name), rule)
         else:
@@ -122,7 +123,7 @@ class Site(Cluster):
             {"name": team, "notify": [team], "queues": [one for one in QUEUES if self.owners.get(one) == team]}
             for team in CHANNELS[1:]
         ]
-        self.call("POST", "/team-file/apply", {"teams": teams})
+        self.call("POST", "/team-file/apply", teams)
 
     def silence(self, queue, seconds) -> None:
         created = self.call("POST", "/alerts/silences", {"reason": "Known", "object": queue, "ends": f"now+{seconds}s"})
@@ -136,6 +137,9 @@ class Site(Cluster):
 
     def set_status(self, channel, code) -> None:
         self.statuses[channel] = code
+
+    def recover_after_request(self, channel) -> None:
+        self._recovering.add(channel)
 
     def restart(self, seconds) -> None:
         clear_broker_caches()
@@ -156,9 +160,12 @@ class Site(Cluster):
     def _receive(self, handler) -> None:
         channel, payload = handler.path[1:], self._receiver.requests[-1].json
         code = self.statuses.get(channel, 204)
+        if channel in self._recovering:
+            self._recovering.remove(channel)
+            self.statuses.pop(channel, None)
         for one in payload["objects"] if code == 204 else ():
             times = map(parse_ms, (payload["at"], one["fired"], one.get("ended")))
             identity = (payload["rule"], one["name"]), one["alert"], one.get("severity") or payload["severity"]
-            link = payload["link"] if len(payload["objects"]) == 1 else payload["link"] and f"/{one['problem']}"
-            self.received.append(Received(channel, payload["status"], *identity, *times, one["problem"], link))
+            links = one["problem"], payload["link"], len(payload["objects"])
+            self.received.append(Received(channel, payload["status"], *identity, *times, *links))
         status(code)(handler)

@@ -9,8 +9,6 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from brokers.core.severity import RANKS
-from brokers.notifications.channels.address_guard import parse_networks
-from tests.alerts.receivers import http_receiver
 from tests.problems.lifecycle.site import CHANNELS, DETECTED, POLL_S, QUEUES, Site, parse_ms
 from tests.support.examples import scale_examples
 
@@ -38,6 +36,7 @@ actions = st.one_of(
     st.tuples(st.just("end_silences")),
     st.tuples(st.just("acknowledge"), queues, st.booleans()),
     st.tuples(st.just("set_status"), st.sampled_from(CHANNELS), st.sampled_from([204, 404, 503])),
+    st.tuples(st.just("recover_after_request"), st.sampled_from(CHANNELS)),
     st.tuples(st.just("restart"), st.sampled_from([0, 120])),
 )
 polls = st.sampled_from([1, 2, 6, 13])
@@ -110,7 +109,9 @@ def check_times_and_links(site) -> None:
     for one in site.received:
         history = site.truth[one.subject]
         assert is_time_of(one.fired_ms, history, holds=True), one
-        assert one.link.endswith(f"/{one.problem}"), one
+        page = "history?from=" if one.status == "resolved" else "problems?"
+        own_page = f"https://warren.example.org/brokers/{site.broker.pk}/problems/{one.problem}"
+        assert one.link == own_page or (one.objects > 1 and f"/{page}" in one.link), one
         if one.status == "resolved":
             lasting = [
                 end
@@ -151,15 +152,6 @@ def check_final_knowledge(site) -> None:
         titles = {title, *(site.rules if title == DETECTED else ())}
         told = [known[channel, (one, queue)] for one in titles if (channel, (one, queue)) in known]
         assert queue in acknowledged or any(RANKS[one] <= RANKS[severity] for one in told), (title, queue, channel)
-
-
-@pytest.fixture
-def receiver(settings):
-    settings.WARREN_REMIND_HOURS = 0
-    settings.PUBLIC_URL = "https://warren.example.org"
-    settings.WARREN_NOTIFY_NETWORKS = parse_networks("127.0.0.1")
-    with http_receiver() as found:
-        yield found
 
 
 @settings(max_examples=scale_examples(100, quick=2), suppress_health_check=list(HealthCheck), deadline=None)

@@ -6,6 +6,7 @@ import io
 import pytest
 
 from brokers.alerts.models import Channel
+from brokers.core.severity import Severity
 from brokers.core.text.formats import format_time_of_day
 from brokers.findings.models import Occurrence
 from brokers.notifications.channels.address_guard import parse_networks
@@ -62,7 +63,7 @@ def test_no_consumers_is_dated_from_when_the_consumer_left(scene, api):
 def test_deletion_is_dated_from_the_deletion_and_not_from_the_rule(scene, api):
     make_rule("Long", measure="ready", above=10)
     begin(scene, 600, pay_a="slow")
-    fields = {"severity": "critical", "is_event": True, "is_loss": True, "since_ms": scene.clock.now_ms}
+    fields = {"severity": Severity.CRITICAL, "is_event": True, "is_loss": True, "since_ms": scene.clock.now_ms}
     scene.report(build_finding("deleted_with_messages", "Queue deleted", **fields))
     scene.run(30)
     [problem] = api.get("/problems?q=deleted")["items"][:1]
@@ -93,7 +94,7 @@ def test_page_shows_when_a_notification_was_delivered(scene, api, settings):
                 scene.poll(30)
             scene.clock.advance(600 * (code == 204))
             send_due_notifications(channel.pk)
-    [problem] = api.get("/problems?recommendation=false")["items"]
+    [problem] = api.get("/problems?q=Long")["items"]
     assert f"Notified “on-call” at {format_time_of_day(scene.clock.now_ms)}." in open_page(problem["url"]).text
 
 

@@ -8,7 +8,7 @@ import pytest
 from brokers.alerts.models import Channel, Notification, Rule
 from brokers.core.clock import now_ms
 from brokers.findings.models import Occurrence
-from brokers.findings.system import SystemKind
+from brokers.findings.system import SystemKind, select_system_problems
 from brokers.notifications.channels import services
 from brokers.problems.tracking import Tracker
 from dashboard import schedule
@@ -111,7 +111,7 @@ def test_start_after_a_week_off_is_no_problem(warren: Installation) -> None:
     warren.run(1, minutes=7 * 24 * 60)
     warren.is_polling = True
     assert warren.run(1)
-    assert not Occurrence.objects.exists()
+    assert not select_system_problems().exists()
 
 
 def test_stalled_delivery_stops_the_heartbeat(warren: Installation) -> None:

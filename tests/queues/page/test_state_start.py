@@ -10,6 +10,7 @@ import pytest
 from brokers.detection.analysis.onsets import find_state_start
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
+from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
@@ -90,7 +91,8 @@ def test_state_of_new_queue_starts_at_its_creation() -> None:
     broker = make_broker("shop")
     for minute in range(10, -1, -1):
         queues = [queue("orders", stalled=False), *([queue("late", stalled=True)] if minute <= 6 else [])]
-        append_snapshot(broker, {Kind.QUEUE: queues}, at_ms=now_ms - minute * 60_000, cadence_ms=60_000)
+        objects = {Kind.VHOST: [SnapshotObject("", "mine", {}, VhostDetail())], Kind.QUEUE: queues}
+        append_snapshot(broker, objects, at_ms=now_ms - minute * 60_000, cadence_ms=60_000)
     detect_problems(broker)
     rights = load_rights(make_user("v", Role.VIEWER))
     known = find_queue(rights, broker.pk, "mine", "late", now_ms)
