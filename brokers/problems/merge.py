@@ -36,7 +36,7 @@ def merge_problems(
     index = BrokerSilences(silences, broker) if silences else None
     for fault, problem in problems.items():
         occurrence = stored.get(fault)
-        if occurrence and not is_recurrence(problem, occurrence.started_ms):
+        if occurrence and not is_recurrence(problem, occurrence):
             problem.stored = occurrence
         if index:
             problem.silences = index.find_silences_for_problem(fault, is_loss=problem.may_lose_messages)
@@ -44,12 +44,13 @@ def merge_problems(
     return list(problems.values())
 
 
-def is_recurrence(problem: Problem, started_ms: int) -> bool:
-    """Return whether a problem is an event or a reopening after the occurrence that began at `started_ms`."""
+def is_recurrence(problem: Problem, stored: StoredProblem) -> bool:
+    """Return whether a problem is a later event than the recorded one, or a recommendation that has got worse."""
     finding = problem.finding
-    if finding is None or (finding.since_ms or 0) <= started_ms:
+    if finding is None or (finding.since_ms or 0) <= stored.started_ms:
         return False
-    return finding.is_event or (finding.is_reopened and not problem.alerts)
+    has_reopened = finding.is_reopened and finding.severity is not Severity.NOTICE
+    return finding.is_event or (has_reopened and not (problem.alerts or stored.needs_action))
 
 
 def set_severity_and_status(problem: Problem) -> None:
@@ -108,7 +109,7 @@ def _set_start_time(problem: Problem) -> None:
     if stored := problem.stored:
         problem.since_ms, problem.since_before = stored.started_ms, stored.started_before
     starts = [(alert.began_ms, False) for alert in problem.alerts]
-    if (finding := problem.finding) and not stored and (since_ms := finding.since_ms or finding.onset_ms):
+    if (finding := problem.finding) and not stored and (since_ms := finding.onset_ms or finding.since_ms):
         starts.append((since_ms, finding.began_before))
     if starts and (problem.since_ms is None or min(starts)[0] < problem.since_ms):
         problem.since_ms, problem.since_before = min(starts)

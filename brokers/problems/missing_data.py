@@ -4,6 +4,7 @@ This is judged whenever problems are read, because a worker that has stopped or 
 """
 
 import msgspec
+from django.utils import timezone
 
 from brokers.core.severity import Severity
 from brokers.core.text import formats
@@ -40,9 +41,10 @@ def find_missing_data(facts: BrokerFacts) -> list[Finding]:
     if facts.condition is Condition.PAUSED or (facts.condition is Condition.NEW and not facts.failures):
         return []
     since_ms = facts.failing_since_ms or facts.at_ms
-    detail = (
-        f"The last data is from {formats.format_time_with_seconds(facts.at_ms)}." if facts.at_ms else "No data yet."
-    )
+    # Notifications name their zone, which is UTC.
+    zone = " UTC" if timezone.get_current_timezone_name() == "UTC" else ""
+    last = formats.format_time_with_seconds(facts.at_ms)
+    detail = f"The last data is from {last}{zone}." if facts.at_ms else "No data yet."
     if facts.condition is Condition.NEW:
         finding = msgspec.structs.replace(_UNREACHABLE, code=Code.NEVER_REACHED)
         detail = "Warren has never connected to this broker."

@@ -37,6 +37,7 @@ class ProblemStatus(models.TextChoices):
 # A health check's text doesn't say which threshold an alert on these metrics has crossed.
 THRESHOLD_METRICS = frozenset({"ready", "total", "growth", "time_lag", "drain_time", "failure_ratio"})
 MEASURED = frozenset({Source.HEALTH, Source.ALERT})
+_SILENCED = frozenset({ProblemStatus.SILENCED, ProblemStatus.EXPECTED, ProblemStatus.SUPPRESSED})
 ACTIVE = frozenset({ProblemStatus.OPEN, ProblemStatus.ACKNOWLEDGED})
 
 
@@ -168,6 +169,11 @@ class Problem:
         return self.finding is None and self.alert is None and self.status is ProblemStatus.SUPPRESSED
 
     @property
+    def is_silenced(self) -> bool:
+        """Whether pages call the problem silenced. The API tells the reasons apart."""
+        return self.status in _SILENCED and not self.lacks_data
+
+    @property
     def may_lose_messages(self) -> bool:
         # A problem's alerts share a fault, so one rule stands for all of them.
         rule = self.alerts[0].rule if self.alerts else None
@@ -189,7 +195,7 @@ class Problem:
         """When the current symptom began. The problem can have begun earlier, with an alert or another symptom."""
         if self.finding is None:
             return self.stored.since_ms if self.stored else None
-        return min(filter(None, (self.finding.onset_ms, self.finding.since_ms, self.detected_ms)), default=None)
+        return self.finding.onset_ms or min(filter(None, (self.finding.since_ms, self.detected_ms)), default=None)
 
     @property
     def queues(self) -> Sequence[tuple[str, str]]:

@@ -17,9 +17,8 @@ from brokers.findings.current import get_current_findings
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import SYSTEM, TRACKING_RECORD, DetectorRecord, Occurrence, Source
-from brokers.findings.silences.matching import describe_ending
 from brokers.jobs.periodic.parts import isolate_row, run_part
-from brokers.problems.acknowledgments import admit_alerts, update_acknowledgments
+from brokers.problems.acknowledgments import UNACKNOWLEDGED, admit_alerts, update_acknowledgments
 from brokers.problems.broker_problems import BrokerProblems, list_all_problems
 from brokers.problems.endings import STOPPAGES, explain_endings
 from brokers.problems.merge import is_recurrence, set_severity_and_status
@@ -132,9 +131,11 @@ class Tracker:
         problem = self._unrecorded.get(fault)
         if problem is None:
             self._track_missing(fault, row, text)
-        elif ending := _get_expected_ending(problem, row):
-            self._change(row, ended_ms=self._now_ms, ending=ending)
-        elif is_recurrence(problem, row.started_ms):
+        elif _is_question_again(problem, row):
+            self._ended[self._now_ms].append(row.id)
+            if row.source != Source.ALERT:
+                self._change(row, ending="It is back at its level from when the broker was added.")
+        elif is_recurrence(problem, row):
             self._change(row, ended_ms=self._now_ms, ending="It happened again, which is a new problem.")
         else:
             del self._unrecorded[fault]
@@ -157,11 +158,11 @@ class Tracker:
             changes["missing_ms"] = self._now_ms
         verdict = finding.verdict if finding else None
         if verdict and not verdict.is_question and not text.is_marked:
-            # An alert keeps the problem open, but the detected fault's notification ends.
-            changes |= {"ending": verdict.note, "is_marked": True}
+            # The problem stays open, but the detected fault's notification ends. If it gets worse, that is news.
+            changes |= {"ending": verdict.note, "is_marked": True} | ({} if problem.notifying else UNACKNOWLEDGED)
         elif finding and not verdict and text.is_marked:
             # The mark was undone, or the fault has exceeded it.
-            changes |= {"ending": "", "is_marked": False}
+            changes |= {"ending": "", "is_marked": False, "detected_ms": self._now_ms}
         if not row.needs_action and problem.belongs_in_history:
             changes["needs_action"] = True
         return changes
@@ -186,6 +187,8 @@ class Tracker:
     def _track_missing(self, fault: ProblemIdentity, row: StoredProblem, text: _Text) -> None:
         if not self._has_checked(row):
             return
+        if text.is_marked and not row.is_event:
+            self._change(row, ending="", is_marked=False)
         if row.is_measured or (row.source == SYSTEM and row.needs_action):
             if row.missing_ms is None:
                 self._change(row, missing_ms=self._now_ms)
@@ -232,12 +235,10 @@ def _is_recorded(alert: AlertReport) -> bool:
     return bool(alert.occurrence_id) or not alert.is_pending
 
 
-def _get_expected_ending(problem: Problem, row: StoredProblem) -> str:
-    """Return why an occurrence ends although its fault continues, or ""."""
-    verdict = problem.finding.verdict if problem.finding else None
-    if verdict is None or problem.notifying or (verdict.is_question and row.severity == Severity.NOTICE):
-        return ""
-    return describe_ending(verdict)
+def _is_question_again(problem: Problem, row: StoredProblem) -> bool:
+    """Return whether only the fault that the broker was added with is left, which is a recommendation."""
+    is_question = problem.finding is not None and problem.finding.is_question
+    return is_question and not problem.notifying and row.severity != Severity.NOTICE
 
 
 def _describe_total(problem: Problem) -> str:

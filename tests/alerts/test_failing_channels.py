@@ -36,7 +36,7 @@ def test_failing_channel_is_reported_once() -> None:
     found = Notification.objects.last()
     assert found.channel.name == "mail"
     assert found.message["lines"] == [
-        "Notifications to on-call have failed since 19:34 UTC: It refuses connections.",
+        "Notifications to on-call keep failing (since 19:34 UTC): It refuses connections.",
         "",
         "Not delivered so far:",
         "Warning: Orders wait (q on shop)",

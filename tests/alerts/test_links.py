@@ -5,7 +5,6 @@ import pytest
 from brokers.alerts.models import Notification
 from brokers.core import clock
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.delivery import send_due_notifications
 from brokers.notifications.message import AlertedObject, Message
 from brokers.notifications.outbox import enqueue_notification
@@ -13,6 +12,7 @@ from brokers.notifications.text.public_url import store_link_origin
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
+from tests.support.warren.notifying import queue_notifications
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 ORIGIN = "https://warren.example.org"
@@ -28,7 +28,7 @@ def receiver(settings):
 def test_notification_queued_before_the_url_was_known_has_its_link(receiver):
     channel, now = make_webhook(url=receiver.url, fallback=True), clock.now_ms()
     make_alerts(make_rule(), make_broker(), "orders", fired_ms=now - 60_000)
-    create_due_notifications(now)
+    queue_notifications(now)
     assert Notification.objects.count() == 1
     store_link_origin(ORIGIN)
     send_due_notifications(channel.pk)

@@ -20,8 +20,6 @@ from brokers.problems.broker_problems import load_broker_problems
 from brokers.problems.wording import describe_problem
 from brokers.registry import slots
 from brokers.registry.selection import NameSelection
-from dashboard.alerts.queries.firing import format_current_alert_values
-from dashboard.alerts.queries.open_alerts import OpenAlert, OpenAlertStatus
 from dashboard.alerts.queries.rule_preview import preview_rule
 from tests.alerts.histories import EVERY_MS, START, declare, list_changes, make_rule, poll
 from tests.support.builders import make_broker
@@ -190,10 +188,9 @@ def test_live_values_load_the_evaluation_state_once():
         make_rule(name=name, object=name, above=10, sum=True)
     poll(broker, 0, ready=[20, 30])
     evaluate_rules(broker.id)
-    alerts = [OpenAlert(alert, OpenAlertStatus.LOUD) for alert in Alert.objects.select_related("rule")]
     with CaptureQueriesContext(connection) as queries:
-        cells = format_current_alert_values(alerts)
-    assert {cell.text for key, cell in cells.items() if key.endswith(".value")} == {"20 messages", "30 messages"}
+        problems = load_broker_problems(broker, START).problems
+    assert {alert.aggregate for problem in problems for alert in problem.alerts} == {20, 30}
     assert sum(Watch._meta.db_table in query["sql"] for query in queries) == 1
 
 

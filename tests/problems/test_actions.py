@@ -98,6 +98,7 @@ def test_more_severe_alert_needs_a_new_acknowledgment(mara: Client) -> None:
     ):
         store_poll(queue_without_consumers("a", "orders", ready), broker=broker)
         evaluate_rules(broker.pk)
+        track_problems(now_ms())
         assert get_problem_statuses() == expected
     # A webhook also gets the first event of the alert that the acknowledgment covers.
     assert [alert.rule.name for alert in notify()] == ["Long", "Very long"]
@@ -125,7 +126,7 @@ def test_acknowledging_ignores_critical_alerts_fired_after_page_load(mara: Clien
     assert get_problem_statuses() == {"Very slow on orders": "unacknowledged"}
 
 
-def test_acknowledging_a_problem_leaves_suppressed_alerts_unacknowledged(mara: Client) -> None:
+def test_acknowledging_a_problem_leaves_the_suppressed_alerts_of_others_unacknowledged(mara: Client) -> None:
     detail = QueueDetail(type="classic", node="rabbit@one")
     broker = store_poll(
         snapshot_queue("a", "orders", detail=detail, ready=5, unacked=0, consumers=0),
@@ -138,7 +139,7 @@ def test_acknowledging_a_problem_leaves_suppressed_alerts_unacknowledged(mara: C
     assert [alert.rule.name for alert in notify()] == ["Node down"]
     mara.post(f"{get_problem_url(ProblemIdentity(broker.pk, 'queue', 'a', 'orders', 'backlog'))}/acknowledge")
     assert get_problem_statuses() == {
-        "No consumers on orders": "acknowledged",
+        "Slow on orders": "acknowledged",
         "Node down on rabbit@one": "unacknowledged",
         "Slow on mail": "suppressed",
     }

@@ -119,7 +119,7 @@ def fail():
 )
 def test_a_failing_task_is_reported_and_alerts_still_arrive(warren, hang, monkeypatch, task, fault):
     warren.plant(task, fail if fault == "raises" else hang, monkeypatch)
-    warren.run_until(lambda: task.label in [problem.name for problem in list_system_problems()])
+    warren.run_until(lambda: task.label in [problem.label for problem in list_system_problems()])
     warren.ready = 1000
     pings = len(warren.heartbeat.requests)
     for _ in range(4):
@@ -129,6 +129,6 @@ def test_a_failing_task_is_reported_and_alerts_still_arrive(warren, hang, monkey
         return
     assert warren.count_received("Backlog", "shop.orders", "critical") == 1
     assert warren.count_received(f"{task.label} is failing") == 1
-    assert [problem.name for problem in list_system_problems() if problem.kind == "task"] == [task.label]
+    assert [problem.label for problem in list_system_problems() if problem.kind == "task"] == [task.label]
     if task not in (schedule.HEARTBEAT, schedule.TRACK, schedule.NOTIFY):
         assert len(warren.heartbeat.requests) > pings

@@ -93,7 +93,7 @@ def test_old_failure_group_joins_only_failing_work_and_neither_dates_nor_acknowl
     alert = scene.fire("Lag")
     assert list_titles_by_row() == [["Group 1"], ["Lag"]]
     scene.detect(FAILING)
-    assert [row.since_ms for row in list_problem_rows()] == [alert.began_ms]
+    assert [row.started_ms for row in list_problem_rows()] == [alert.began_ms]
     assert list_unacknowledged() == ["Failing on pay", "Lag on pay"]
 
 
@@ -141,7 +141,7 @@ def test_acknowledgment_covers_later_symptoms_but_no_higher_severity_or_loss(sce
     scene.fire("Unacked", measure="unacked", severity="critical")
     scene.detect(FAILING, build_finding("lost", is_loss=True))
     assert list_unacknowledged() == ["Lost on pay", "Unacked on pay"]
-    assert Alert.objects.get(acknowledged_by="mara") == lag
+    assert [alert for alert in Alert.objects.all() if alert.acknowledged_problem] == [lag]
     assert [row.status for row in list_problem_rows()] == ["unacknowledged"]
 
 

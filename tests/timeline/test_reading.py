@@ -146,7 +146,7 @@ def test_restricted_user_sees_nothing_from_other_vhosts(shop: Broker, client: Cl
         page = client.get(path).text
         assert ("orders 1.0" in page, "secret" in page) == (True, False), path
     events = client.get("/api/v1/timeline")
-    assert (len(events.json()["items"]), "secret" in events.text) == (8, False)
+    assert (len(events.json()["items"]), "secret" in events.text) == (9, False)
     assert client.get("/api/v1/timeline?vhost=secret").json()["items"] == []
     # A search must not confirm what a hidden part of an event contains.
     assert client.get("/api/v1/timeline?q=secret").json()["items"] == []

@@ -146,6 +146,9 @@ class Recipient(models.Model):
     is_loss = models.BooleanField(default=False, db_default=False)
     is_event = models.BooleanField(default=False, db_default=False)
     began_ms = models.BigIntegerField()
+    # When the symptom began, if that is known to be before Warren detected it.
+    onset_ms = models.BigIntegerField(null=True)
+    created_ms = models.BigIntegerField(default=0, db_default=0)
     # When the next notification is due, not counting reminders.
     due_ms = models.BigIntegerField(null=True)
     hold = models.CharField(max_length=12, choices=Hold.choices, blank=True, default="")

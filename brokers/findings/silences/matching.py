@@ -57,11 +57,6 @@ def find_redundant_questions(findings: Sequence[Finding]) -> set[Target]:
     return unconsumed & {(one.kind, one.vhost, one.name, Code.NO_CONSUMER) for one in drops}
 
 
-def describe_ending(verdict: Verdict) -> str:
-    """Return why a problem that had notified is no longer one."""
-    return "It is back at its level from when the broker was added." if verdict.is_question else verdict.note
-
-
 def describe_author(row: Silence) -> str:
     # Not everyone who can see a problem can see every team.
     return "a team file" if row.origin == Origin.TEAM else row.created_by

@@ -201,6 +201,7 @@ def _apply_settings(channel: Channel, settings: Mapping[str, object]) -> dict[st
     entered, errors = parse_settings(KINDS[channel.kind], settings, try_decrypting_settings(channel))
     channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
     # A failed check or test doesn't apply to the new settings. A failing channel has to deliver first.
-    if channel.failing_since_ms is None:
+    if channel.failing_since_ms is None and channel.last_error:
+        channel.last_ms = channel.last_ms if channel.has_failed_check else None
         channel.last_error = ""
     return errors

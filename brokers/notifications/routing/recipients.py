@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import batched
 from typing import NamedTuple
 
 from brokers.alerts.causes import QUEUE_SLACK_MS
@@ -83,8 +84,8 @@ class RecipientList:
                 self.update(row, hold=Hold.RETIRED)
             elif row.ended_ms is None:
                 unused.append(row.pk)
-        for first in range(0, len(unused), BATCH):
-            Recipient.objects.filter(pk__in=unused[first : first + BATCH], sent_ms=None).delete()
+        for batch in batched(unused, BATCH, strict=False):
+            Recipient.objects.filter(pk__in=batch, sent_ms=None).delete()
 
     def update(self, row: Recipient, **values: object) -> None:
         for name, value in values.items():
@@ -101,8 +102,8 @@ class RecipientList:
             groups[sent_ms[pk], tuple(values.items())].append(pk)
         self._changes.clear()
         for (at_ms, items), ids in groups.items():
-            for first in range(0, len(ids), BATCH):
-                Recipient.objects.filter(pk__in=ids[first : first + BATCH], sent_ms=at_ms).update(**dict(items))
+            for batch in batched(ids, BATCH, strict=False):
+                Recipient.objects.filter(pk__in=batch, sent_ms=at_ms).update(**dict(items))
 
     def _load(self) -> None:
         rows = Recipient.objects.filter(broker_id=self._broker_id)
@@ -144,7 +145,17 @@ class RecipientList:
                 seen.add((channel_id, escalation))
                 row = self._get_row(evidence, channel_id, team_id, delay_ms, escalation=escalation)
                 is_news = evidence.is_later_symptom and self._needs_later_symptom(row, evidence)
+                is_news = is_news or self._is_added_after_acknowledgment(row, evidence)
                 yield Entry(row, evidence.without_acknowledgment() if is_news else evidence)
+
+    def _is_added_after_acknowledgment(self, row: Recipient, evidence: Evidence) -> bool:
+        """A new owner or channel learns once of what the others were sent, although someone is working on it."""
+        stored = evidence.problem.stored
+        if evidence.hold != Hold.ACKNOWLEDGED or row.sent_ms is not None or row.escalation or stored is None:
+            return False
+        earlier = [one for one in self.get_open_rows(evidence) if one.created_ms <= (stored.acknowledged_ms or 0)]
+        is_known = any(one.channel_id == row.channel_id and not one.escalation for one in earlier)
+        return not is_known and any(one.sent_ms is not None for one in earlier)
 
     def _needs_later_symptom(self, row: Recipient, evidence: Evidence) -> bool:
         """A program may act on each symptom. Other channels need one only if the incident is new to them."""
@@ -218,6 +229,8 @@ class RecipientList:
             vhost=fault.vhost,
             name=fault.name,
             began_ms=self._now_ms if has_changed else evidence.began_ms,
+            onset_ms=evidence.finding.onset_ms if evidence.finding else None,
+            created_ms=self._now_ms,
             due_ms=min([due_ms, *waiting]),
             **values,
         )
@@ -234,7 +247,7 @@ class RecipientList:
             self.update(row, severity=evidence.severity, began_ms=self._now_ms, due_ms=self._now_ms)
         elif has_returned and row.hold == Hold.SUPERSEDED and evidence.severity == Severity.CRITICAL:
             # It was never resolved, but pages and escalates like a new problem.
-            self.update(row, began_ms=self._now_ms, due_ms=self._now_ms + delay_ms)
+            self.update(row, began_ms=self._now_ms, onset_ms=None, due_ms=self._now_ms + delay_ms)
         elif is_further_loss and not evidence.hold and not row.escalation:
             self.update(row, due_ms=self._now_ms)
         elif row.hold == Hold.SILENCED and not (evidence.is_silenced or row.escalation or row.is_event):

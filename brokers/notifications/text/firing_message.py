@@ -137,11 +137,11 @@ class FiringMessageBuilder:
         problems = {entry.evidence.key: entry.evidence.problem for entry in entries[:MOST_OBJECTS]}
 
         def describe(one: Recipient) -> str:
-            since = formats.format_time_of_day(one.began_ms, dt.UTC, self._now_ms)
+            since = formats.format_time_of_day(one.onset_ms or one.began_ms, dt.UTC, self._now_ms)
             name, detail = self._describe_detection(problems[one.problem_key])
             if problems[one.problem_key].fault.code == Code.UNREACHABLE and _is_limited_to_teams(one):
                 detail = "Warren can’t monitor your queues, and clients may be unable to connect."
-            return f"{name} (detected at {since} UTC). {detail}".strip()
+            return f"{name} ({'at' if one.is_event else 'since'} {since} UTC). {detail}".strip()
 
         # A webhook's event is about the failure group alone. Users get the page of the incident.
         group_path = _find_group_path(evidence.problem) if row.channel_id in self.audience.automated else ""

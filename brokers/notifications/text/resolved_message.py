@@ -157,7 +157,7 @@ def _describe_problems(
     def describe(row: Recipient) -> str:
         ending = endings[row.pk]
         own = by_line[_get_line_key(row)]
-        lasted_ms = max(one.ended_ms or 0 for one in own) - min(one.began_ms for one in own)
+        lasted_ms = max(one.ended_ms or 0 for one in own) - min(one.onset_ms or one.began_ms for one in own)
         text = ending or f"resolved after {formats.format_duration(max(0, lasted_ms) / 1000)}"
         if row.failure_group_id:
             details = Occurrence.objects.filter(key=row.problem_key).order_by("pk").values_list("detail", flat=True)

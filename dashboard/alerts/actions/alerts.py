@@ -194,3 +194,4 @@ def end_silence(actor: Actor, silence: Silence, *, keep_series: bool = False) ->
             done.detail = "Ended only the current period."
         else:
             periods.end_silence(silence)
+            done.detail = "Ended all periods." if silence.weekly else ""

@@ -70,4 +70,4 @@ def _describe_state(channel: Channel, zone: dt.tzinfo, now_ms: int) -> tuple[str
     if channel.last_error:
         since = formats.format_time_of_day(channel.failing_since_ms, zone, now_ms) if channel.failing_since_ms else last
         return "warning", f"Failing since {since}: {channel.last_error}"
-    return ("ok", f"Last delivery {last}") if last else ("queued", "Nothing sent yet")
+    return ("ok", f"Last delivery {last}") if last else ("queued", "No delivery since it was saved")

@@ -25,6 +25,8 @@ def iter_csv_chunks(problems: Sequence[Problem], system: Sequence[SystemProblemR
 def _format_line(problem: Problem, record: Occurrence) -> str:
     fault = problem.fault
     is_over = problem.status is ProblemStatus.RESOLVED
+    if problem.status is ProblemStatus.OPEN:
+        record = Occurrence()  # It may have outgrown an acknowledgment.
     place = fault.key, problem.broker.name, fault.vhost, fault.kind, fault.name
     state = problem.title, problem.severity.value, problem.status.value, problem.team.name if problem.team else ""
     texts = *place, *state, record.ending if is_over else "", record.acknowledged_by

@@ -20,8 +20,6 @@ LISTED_SINGLY = 5
 _LONGEST = 255
 _TEXT_FILTERS = ("owner", "severity", "source", "status", "rule", "group", "q")
 ALL_TIME = Period()
-# Pages call all of these "Silenced". The API tells them apart.
-SILENCED_STATUSES = frozenset({ProblemStatus.SILENCED, ProblemStatus.EXPECTED, ProblemStatus.SUPPRESSED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +61,10 @@ class Filters:
 
     def filter_problems(self, problems: Sequence[Problem]) -> Sequence[Problem]:
         """Return the problems that match every filter except the owner filter."""
-        if self.status:
-            statuses = SILENCED_STATUSES if self.status == ProblemStatus.SILENCED else {ProblemStatus(self.status)}
-            problems = [problem for problem in problems if problem.status in statuses]
+        if self.status == ProblemStatus.SILENCED:
+            problems = [problem for problem in problems if problem.is_silenced]
+        elif self.status:
+            problems = [problem for problem in problems if problem.status == self.status]
         if (end_ms := self.period.end_ms) is not None:
             problems = [problem for problem in problems if (problem.since_ms or end_ms) <= end_ms]
         if self.severity:

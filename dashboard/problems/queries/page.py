@@ -16,7 +16,6 @@ from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.problems.queries.filters import (
     MY_TEAMS,
     NO_OWNER,
-    SILENCED_STATUSES,
     Filters,
     collapse_incidents,
     filter_by_owner,
@@ -161,7 +160,7 @@ def build_problem_list_page(
 
 
 def _get_filter_status(problem: Problem) -> ProblemStatus:
-    return ProblemStatus.SILENCED if problem.status in SILENCED_STATUSES else problem.status
+    return ProblemStatus.SILENCED if problem.is_silenced else problem.status
 
 
 def _list_owner_choices(selected: str, listed: Sequence[Problem], *, has_teams: bool) -> list[tuple[str, str]]:

@@ -22,7 +22,7 @@ _FIRST_ALERT_ID = -1_000_000_000
 def build_firing_message(problem: Occurrence, first: Message | None, now_ms: int, *, with_details: bool) -> Message:
     """`first` is the problem's first message, if any. Receivers identify an alert by the names in that message."""
     is_channel = problem.kind == SystemKind.CHANNEL
-    lines = _list_details(problem) if with_details else ["Contact an administrator of Warren."]
+    lines = _list_details(problem, now_ms) if with_details else ["Contact an administrator of Warren."]
     subject = AlertedObject(
         alert=_FIRST_ALERT_ID - problem.pk,
         kind="system",
@@ -70,10 +70,10 @@ def _format_title(prefix: str, title: str) -> str:
     return truncate_as_single_line(f"{prefix}: {title} (Warren)", 300)
 
 
-def _list_details(problem: Occurrence) -> list[str]:
+def _list_details(problem: Occurrence, now_ms: int) -> list[str]:
     if problem.kind != SystemKind.CHANNEL:
         return [line for line in (problem.detail, problem.error) if line]
-    since = formats.format_time_of_day(problem.started_ms, dt.UTC)
+    since = formats.format_time_of_day(problem.started_ms, dt.UTC, now_ms)
     lines = [f"{problem.detail.removesuffix('.')} (since {since} UTC): {problem.error}"]
     undelivered = get_undelivered_notifications(int(problem.code), problem.started_ms)
     if titles := [row.message["title"] for row in undelivered[:MOST_LINES]]:

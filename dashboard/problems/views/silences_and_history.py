@@ -26,7 +26,6 @@ from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions.scans import set_group_silenced
 from dashboard.problems.actions.expectations import mark_as_unexpected
-from dashboard.problems.queries.filters import SILENCED_STATUSES
 from dashboard.problems.queries.open_problems import clear_problem_count_cache, list_open_problems
 from dashboard.problems.queries.silenced import list_silenced_rows
 
@@ -42,7 +41,7 @@ def silences_page(request: HttpRequest, broker_id: int | None = None) -> HttpRes
     problems = list_open_problems(rights, broker_id, vhost, clock.now_ms(), live=True).select(recommendations=False)
     context = {
         "rows": Paginator(rows, _PAGE_SIZE).get_page(request.GET.get("page")),
-        "silenced_count": sum(problem.status in SILENCED_STATUSES for problem in problems.inactive),
+        "silenced_count": sum(problem.is_silenced for problem in problems.inactive),
         "problems_url": OPEN_PROBLEMS.build_url(Scope(broker_id)),
         "may_create": any(scope.role >= Role.OPERATOR for scope in rights.scopes),
         "broker_id": broker_id or "",

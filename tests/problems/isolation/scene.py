@@ -98,7 +98,7 @@ class Scene:
     def list_failing_parts(self):
         """Return the names in Warren's own problems."""
         check_faults(SystemKind.TASK, self.clock.now_ms)
-        return [problem.name for problem in list_system_problems()]
+        return [problem.label for problem in list_system_problems()]
 
     def _block(self):
         self._hung_threads.add(threading.current_thread())

@@ -5,6 +5,7 @@ import io
 
 import pytest
 
+from brokers.alerts.models import Channel
 from brokers.alerts.tasks import tidy
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
@@ -154,3 +155,36 @@ def test_silence_is_deleted_after_its_failure_group(site):
     site.clock.advance(2 * 86_400)
     tidy()
     assert not Silence.objects.filter(until=Until.UNDONE).exists()
+
+
+def test_new_owner_of_an_acknowledged_problem_is_notified_once(site):
+    hold(site, 120, 600)
+    acknowledge(site)
+    site.wait(60)
+    site.set_owner(ORDERS, "pay")
+    site.wait(900, 60)
+    assert [(one.channel, one.status) for one in site.received] == [("ops", "firing"), ("pay", "firing")]
+    assert [one["status"] for one in site.list_problems()] == ["acknowledged"]
+
+
+def test_problem_that_is_silenced_until_it_gets_worse_stays_one_open_problem(site):
+    site.delete_rule("Long")
+    hold(site, 300, 50, consumers=0)
+    acknowledge(site)
+    [before] = site.list_problems()
+    site.call("POST", f"/brokers/{site.broker.pk}/problems/{before['key']}/expect", {"reason": "Known"})
+    site.wait(180)
+    assert [one["status"] for one in site.list_problems("from=now-1h")] == ["expected"]
+    hold(site, 420, 60_000, consumers=0)
+    [after] = site.list_problems("from=now-1h")
+    assert (after["status"], after["started_at"]) == ("unacknowledged", before["started_at"])
+    assert [one.status for one in site.received] == ["firing", "resolved", "firing"]
+
+
+def test_saving_a_channel_after_a_failed_test_shows_no_delivery(site):
+    site.set_status("ops", 404)
+    channel = Channel.objects.get(name="ops")
+    site.api.call("POST", f"/alerts/channels/{channel.pk}/test", {})
+    admin = signed_in(make_user(None, Role.ADMINISTRATOR))
+    assert "Failing since" in Page.open(admin, "/settings/notifications").text
+    assert "Last delivery" not in Page.open(admin, f"/settings/notifications/{channel.pk}").press("Save").text

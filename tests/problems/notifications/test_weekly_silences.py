@@ -155,7 +155,8 @@ def test_both_dialogs_create_weekly_silences_that_the_list_can_end(site):
     site.go_to("04-03 22:00")
     for count in (2, 1):
         assert len(get_active_silences(site.clock.now_ms)) == count
-        Page.open(client, "/silenced").follow("Delete…").press("Delete silence")
+        listed = Page.open(client, "/silenced")
+        listed.follow(next(label for label in listed.links if label.startswith("Delete"))).press("Delete silence")
     assert get_active_silences(site.clock.now_ms + 7 * 86_400_000) == []
 
 
