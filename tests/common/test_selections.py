@@ -71,7 +71,7 @@ def root():
 def list_silenced(shop):
     objects = [("queue", "mine", name) for name in DETAILS]
     objects += [("queue", "theirs", "pay.secret"), ("node", "", "rabbit@a"), ("broker", "", "")]
-    index = BrokerSilences(Silence.objects.all(), shop.name)
+    index = BrokerSilences(Silence.objects.all(), shop)
     return [one[2] for one in objects if index.find_silences_for_problem(ProblemIdentity(shop.pk, *one, "backlog"))]
 
 

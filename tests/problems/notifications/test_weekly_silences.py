@@ -153,6 +153,7 @@ def test_both_dialogs_create_weekly_silences_that_the_list_can_end(site):
         listed.press("End now")
     assert get_active_silences(site.clock.now_ms) == []
     site.go_to("04-03 22:00")
+    client = signed_in(make_user(None, Role.ADMINISTRATOR))
     for count in (2, 1):
         assert len(get_active_silences(site.clock.now_ms)) == count
         listed = Page.open(client, "/silenced")

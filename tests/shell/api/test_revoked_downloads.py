@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from django.utils import timezone
 
+from brokers.findings.faults import ProblemIdentity
 from brokers.jobs.services import create_job
 from brokers.messages.ledger.ledger import Entry, MessageOutcome, log_message_batch
 from brokers.messages.ledger.spec import REPLAY, ReplaySpec, serialize_replay_spec
@@ -14,6 +15,7 @@ from dashboard.accounts.api import streaming
 from dashboard.accounts.models import ApiToken, AuditEntry, Grant, User
 from tests.support.messages.dead_letters import Shop, register_test_broker
 from tests.support.messages.scans import scan_queue
+from tests.support.warren.notifying import store_occurrence
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -38,12 +40,19 @@ def prepare_messages(request):
     return f"/brokers/{broker.pk}/queues/{vhost}/dead/scan/export"
 
 
+def prepare_problems(request):
+    fault = ProblemIdentity(request.getfixturevalue("shop").pk, "queue", "blue", "work", "backlog")
+    store_occurrence(fault, source="health", severity="warning", title="No consumers", started_ms=1, ended_ms=2)
+    return "/problems.csv?from=0"
+
+
 # Each module that streams a download, and a function that returns a URL with several chunks.
 DOWNLOADS = {
     "dashboard/audit_log/api.py": lambda _: "/audit.csv",
     "dashboard/charts/api/series.py": prepare_series,
     "dashboard/messages/api/replays.py": prepare_ledger,
     "dashboard/messages/api/message_export.py": prepare_messages,
+    "dashboard/problems/api/problems.py": prepare_problems,
 }
 OTHER_STREAMS = {
     "dashboard/accounts/api/streaming.py",
