@@ -13,7 +13,7 @@ from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, store_poll
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
-from tests.support.messages.scans import run_scan_jobs, scan_queue
+from tests.support.messages.scans import scan_queue, update_indexes
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.slow
@@ -68,7 +68,7 @@ def test_exception_requires_peeking_and_follows_the_masking_rules(shop, failing,
     assert "work" in Page.open(admin, row.url).follow("Replay 2…").text
     MaskingRule.objects.create(kind=MaskingRule.Kind.REGEX, pattern="northpay")
     assert "northpay" not in admin.get(row.url).text
-    run_scan_jobs()
+    update_indexes()
     text = admin.get(row.url).text
     assert "CardError" in text
     assert "northpay" not in text

@@ -9,7 +9,7 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.findings.models import Occurrence
-from brokers.findings.silences.models import Silence
+from brokers.findings.silences.models import Silence, Until
 from brokers.messages.content import grouping, reading
 from brokers.messages.content.models import FailureMapping, JobGrouping
 from brokers.messages.index import group_rows
@@ -121,7 +121,10 @@ def test_later_failure_continues_its_group_after_the_upgrade(scene, monkeypatch,
         fail_in_symfony(scene, "work")
         [(before, _)] = peek(scene)
         assert before == "async"
-        FailureGroup.objects.update(**fields)
+        if "silenced" in fields:
+            FailureGroup.objects.update(silence=Silence.objects.create(until=Until.UNDONE, created_ms=1))
+        else:
+            FailureGroup.objects.update(**fields)
         scene.shop.channel.queue_purge("dead")
         peek(scene)
     fail_in_symfony(scene, "work")

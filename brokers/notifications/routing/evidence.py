@@ -131,8 +131,8 @@ def iter_evidence(problem: Problem, now_ms: int) -> Iterator[Evidence]:
     if (detection := problem.detection) and not detection.is_follow_up:
         # A backlog may be weeks older than what Warren detected.
         since_ms = problem.detected_ms if fault.code == BACKLOG else problem.reported_since_ms
-        if problem.finding and problem.finding.is_event:
-            since_ms = problem.finding.since_ms or since_ms
+        if detection.is_event or detection.is_reopened or (fault.code == BACKLOG and not detection.onset_ms):
+            since_ms = detection.since_ms or since_ms
         yield Evidence(problem, fault.key, detection.title, str(detection.severity), since_ms or now_ms)
 
 

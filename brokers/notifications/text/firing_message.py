@@ -257,11 +257,11 @@ def _lists_changes(entry: Entry) -> bool:
 
 def _shorten_first_line(message: Message) -> Message:
     """Remove what the title of a single problem already says."""
-    _, found, rest = message.lines[0].partition(f": {message.rule} (detected at ")
-    if not found:
+    _, found, rest = message.lines[0].partition(f": {message.rule} (")
+    if not (found and rest.startswith(("since ", "at "))):
         return message
     since, _, detail = rest.partition(").")
-    lines = filter(None, (detail.strip(), f"Detected at {since}."))
+    lines = filter(None, (detail.strip(), f"{since[0].upper()}{since[1:]}."))
     return replace(message, lines=(*lines, *message.lines[1:]))
 
 

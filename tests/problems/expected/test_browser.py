@@ -29,8 +29,9 @@ def test_one_dialog_silences_weekly_and_until_worse(
     expect(page.locator("#results")).to_contain_text("Mon, Tue, Wed, Thu, Fri, Sat 22:00–06:00 (Europe/Berlin)")
     problem_url = page.url
     page.goto(f"{dashboard_server.url}/silenced")
-    page.get_by_role("button", name="End now").click()
-    expect(page.get_by_role("button", name="End now")).to_have_count(0)
+    page.get_by_role("link", name="Delete").click()
+    dialog.get_by_role("button", name="Delete silence").click()
+    expect(page.get_by_role("link", name="Delete")).to_have_count(0)
 
     page.goto(problem_url)
     page.get_by_role("link", name="Silence…").click()

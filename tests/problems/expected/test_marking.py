@@ -323,6 +323,6 @@ def test_filling_queue_without_consumers_has_one_title_and_closes_with_one_mark(
         dialog = shop.open_dialog()
         assert problem["title"] in dialog.text
         dialog.press(MARK)
-    assert dict(Silence.expectations.values_list("code", "recurring")) == {"filling": False, "no_consumer": False}
+    assert dict(Silence.expectations.values_list("fault", "recurring")) == {"filling": False, "no_consumer": False}
     assert shop.run_for_titles(120)["chat"] == [f"Ended: {title} (work on shop)"]
     assert shop.list_problems() == []

@@ -203,6 +203,7 @@ def test_finding_sets_its_delay_and_links_to_the_silence_dialog(scene):
     scene.report(replace(FAILING, delay_ms=0))
     [message] = scene.run(30)["chat"]
     assert message.lines[0] == "The evidence."
+    assert message.lines[1].startswith("Since ")
     assert message.text.endswith(f"Silence: {message.link}/expect")
     dialog = Page.open(signed_in(make_user("ada", Role.ADMINISTRATOR)), f"{urlsplit(message.link).path}/expect")
     dialog.press("Silence", reason="A test", when="once")
