@@ -107,5 +107,5 @@ def delete_resolved() -> int:
     """Delete the records of problems and recommendations that ended long ago."""
     now_ms = clock.now_ms()
     rows = Occurrence.objects.filter(Q(broker=None) | Q(broker__in=Broker.objects.all()))
-    recommendations = rows.filter(needs_action=False, ended_ms__lt=now_ms - KEEP_RECOMMENDATIONS_MS)
+    recommendations = Occurrence.objects.filter(needs_action=False, ended_ms__lt=now_ms - KEEP_RECOMMENDATIONS_MS)
     return delete_in_batches(recommendations) + delete_in_batches(rows.filter(ended_ms__lt=now_ms - KEEPS_MS))

@@ -102,6 +102,8 @@ class Occurrence(models.Model):
             models.Index(fields=["broker", "ended_ms"], name="occurrence_by_end"),
             models.Index(fields=["key", "ended_ms"], name="occurrence_by_key_end"),
             models.Index(fields=["broker", "since_ms"], name="occurrence_by_start"),
+            models.Index(fields=["since_ms"], name="occurrence_by_time"),
+            models.Index(fields=["ended_ms"], condition=Q(needs_action=False), name="recommendation_by_end"),
         ]
 
     @property

@@ -9,6 +9,7 @@ from django.db.models.functions import Left
 from django.urls import reverse
 
 from brokers.core import clock
+from brokers.core.large_tables import match_unindexed
 from brokers.core.nul_characters import replace_nul_characters
 from brokers.core.text.formats import format_display_name, format_time_of_day
 from brokers.core.text.queue_links import get_failure_group_url
@@ -86,7 +87,7 @@ def count_silenced_rows(rights: Rights, brokers: Mapping[int, Broker], vhost: st
 
 
 def _select_silences(brokers: Mapping[int, Broker], vhost: str) -> QuerySet[Silence]:
-    rows = Silence.objects.filter(Q(broker=None) | Q(broker_id__in=brokers))
+    rows = Silence.objects.filter(Q(broker=None) | match_unindexed("broker", *brokers))
     rows = rows.filter(origin__in=(Origin.USER, Origin.RISK, Origin.TEAM))
     return rows.filter(vhost__in=["", replace_nul_characters(vhost)]) if vhost else rows
 
