@@ -88,7 +88,11 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     clock_is_behind = silent and newest_ms > clock.now_ms()
     if until_ms <= (newest_ms if silent else watch.at_ms) and not clock_is_behind:
         return 0
-    after_ms = max(0 if clock_is_behind else watch.at_ms or newest_ms - 1, until_ms - CATCHES_UP_MS)
+    remembered = record.load_evaluation_state(watch)
+    # Nothing is evaluated while no rule applies, and an alert must not be older than its rule.
+    has_only_new_rules = remembered and not silent and not any(rule.key in remembered for rule in rules)
+    catch_up_ms = 1 if has_only_new_rules else CATCHES_UP_MS
+    after_ms = max(0 if clock_is_behind else watch.at_ms or newest_ms - 1, until_ms - catch_up_ms)
     objects = directory or ObjectIndex(broker_id)
     if directory is None and not silent:
         objects.refresh()
@@ -97,7 +101,6 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     )
     # If this fails, each rule reads its own metric.
     objects_seen = run_part(PREFETCH_PART, broker_id, partial(_prefetch_metrics, rules, reader, objects), default=0)
-    remembered = record.load_evaluation_state(watch)
     edited = _carry_over_edited_rules(broker_id, rules, remembered)
     ids = {str(one.row.pk) for one in enabled}
     known_ms = {key: at_ms for key, at_ms in watch.known_ms.items() if key in ids}

@@ -188,3 +188,13 @@ def test_saving_a_channel_after_a_failed_test_shows_no_delivery(site):
     admin = signed_in(make_user(None, Role.ADMINISTRATOR))
     assert "Failing since" in Page.open(admin, "/settings/notifications").text
     assert "Last delivery" not in Page.open(admin, f"/settings/notifications/{channel.pk}").press("Save").text
+
+
+def test_alert_is_not_older_than_its_rule(site):
+    hold(site, 60, 0)
+    site.delete_rule("Long")
+    hold(site, 300, 600)
+    created_ms = site.clock.now_ms
+    site.save_rule("Huge", RULE, is_file=False)
+    site.wait(90)
+    assert [one.fired_ms - created_ms for one in site.received] == [30_000]

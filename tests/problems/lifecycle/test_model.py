@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 from django.db import transaction
-from hypothesis import HealthCheck, example, given, settings
+from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 
 from brokers.core.severity import RANKS
@@ -154,7 +154,13 @@ def check_final_knowledge(site) -> None:
         assert queue in acknowledged or any(RANKS[one] <= RANKS[severity] for one in told), (title, queue, channel)
 
 
-@settings(max_examples=scale_examples(100, quick=2), suppress_health_check=list(HealthCheck), deadline=None)
+@settings(
+    max_examples=scale_examples(100, quick=2),
+    suppress_health_check=list(HealthCheck),
+    deadline=None,
+    # An example takes ten seconds.
+    phases=[Phase.explicit, Phase.generate],
+)
 @example(
     [
         *FIRING,
