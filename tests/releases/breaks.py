@@ -41,6 +41,7 @@ def _change_default(interface: str, field: str, recorded: object, now: object) -
 
 _QUEUE = "/api/v1/brokers/{broker_id}/queues/{vhost}/{name}"
 _COMMANDS = ("warren", "warren --url URL")
+_NO_LINKS = "Notifications have no links. Confirm Warren’s URL in Settings › Setup, or set WARREN_TRUSTED_ORIGINS."
 
 
 def _enable_replay_option(field: str, *, in_mcp: bool = True) -> tuple[Name, ...]:
@@ -204,6 +205,10 @@ BREAKS: tuple[Break, ...] = (
     Break("Messages that could lose fields stay in their queue", unrecorded="Every scenario uses AMQP 0-9-1."),
     Break("Editing a rule keeps its alerts", unrecorded="No scenario edits a rule that is firing."),
     Break("A problem has one acknowledgment", unrecorded="No scenario has two alerts on one problem."),
+    Break(
+        "Saving a channel warns if Warren's URL is unknown",
+        results=(Result("webhooks/channel/body/warnings", [_NO_LINKS]),),
+    ),
     Break("A silence belongs to its broker", unrecorded="No scenario removes a broker."),
     Break("The live topic `alerts` sends the cells of `problems`", unrecorded="The cells of topics aren't recorded."),
     Break("Old page URLs no longer redirect", unrecorded="Page URLs aren't recorded."),
