@@ -3,6 +3,7 @@
 import hashlib
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -21,6 +22,18 @@ def install_libraries(program: str) -> None:
         _install_packages("php-cli", "php-amqp", *(f"php-symfony-{name}" for name in _SYMFONY.split()))
     if program == "ruby":
         _install_packages("ruby", "ruby-bunny")
+
+
+def install_python(requirements: Path) -> str:
+    """Return a Python with the packages of `requirements-NAME.txt`. Raises UnavailableError."""
+    digest = hashlib.sha256(requirements.read_bytes() + sys.version.encode()).hexdigest()[:12]
+
+    def install(folder: Path) -> None:
+        run_installer(sys.executable, "-m", "venv", folder)
+        run_installer(str(folder / "bin/python"), "-m", "pip", "install", "-r", requirements)
+
+    name = requirements.stem.removeprefix("requirements-")
+    return str(install_once(f"{name}-{digest}", install) / "bin/python")
 
 
 def prepare_program(program: str) -> list[str]:

@@ -1,10 +1,8 @@
 """Installs and runs all the applications, and reads what they completed."""
 
-import hashlib
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -15,9 +13,9 @@ from urllib.parse import urlsplit
 
 from pika.exceptions import ChannelClosedByBroker
 
-from tests.apps.builds import ROOT, install_libraries
+from tests.apps.builds import ROOT, install_libraries, install_python
 from tests.apps.permissions.catalog import APPLICATIONS
-from tests.support.installs.downloads import UnavailableError, install_once, run_installer, skip_unavailable
+from tests.support.installs.downloads import UnavailableError, skip_unavailable
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import scale_timeout
 
@@ -32,15 +30,8 @@ def install_program(program: str) -> str:
         install_libraries(program)
         return program
     name = program.removeprefix("venv:")
-    requirements = Path(__file__).parent / "clients" / f"requirements-{name}.txt"
-    digest = hashlib.sha256(requirements.read_bytes() + sys.version.encode()).hexdigest()[:12]
-
-    def install(folder: Path) -> None:
-        run_installer(sys.executable, "-m", "venv", folder)
-        run_installer(str(folder / "bin/python"), "-m", "pip", "install", "-r", requirements)
-
     try:
-        return str(install_once(f"{name}-{digest}", install) / "bin/python")
+        return install_python(Path(__file__).parent / "clients" / f"requirements-{name}.txt")
     except UnavailableError as error:
         skip_unavailable(f"{name}. {error}")
 
