@@ -6,7 +6,9 @@ import numpy as np
 
 from brokers.core.arrays import maximum, minimum
 from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
-from brokers.metrics.exits.ledger import Ledger, Starts, compute_increase, pick
+from brokers.metrics.exits.ledger import MIN_READINGS, Ledger, Starts, build_ledger, compute_increase, pick
+from brokers.metrics.exits.readings import load_readings, select_series
+from brokers.metrics.exits.routes import ExitRoutes
 
 # Outcomes cover this long. On a quiet queue, they reach further back to include this many deliveries.
 SPAN_S, _MIN_DELIVERIES = 120, 20
@@ -67,6 +69,17 @@ def count_exits(ledger: Ledger, start: Starts | None = None) -> ExitCounts:
         over_length_limit=overflow,
         other=other,
     )
+
+
+def is_expiring(broker_id: int, at_ms: int, slot: int) -> bool:
+    """Return whether messages have steadily been leaving a queue that delivered none."""
+    readings = load_readings(broker_id, at_ms)
+    slots = np.array([slot], dtype=np.uint32)
+    latest = select_series(readings[-1:], slots)
+    if len(readings) < MIN_READINGS or not (latest["published"] > latest["total"]).all() or latest["delivered"].any():
+        return False
+    ledger = build_ledger(readings, ExitRoutes({}), slots, {})
+    return bool(count_exits(ledger, np.zeros(1, dtype=np.intp)).expired[0] > 0)
 
 
 def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:

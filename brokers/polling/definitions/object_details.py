@@ -30,6 +30,7 @@ from brokers.rabbitmq.dead_letters.queues import (
     find_dead_letter_routes,
     get_dead_letter_settings,
     is_named_like_dead_letter_queue,
+    is_named_like_delay_queue,
     strip_dead_letter_affix,
 )
 from brokers.rabbitmq.libraries import dramatiq
@@ -76,11 +77,12 @@ def convert_definitions_to_object_details(
     registered: Mapping[Kind, Mapping[ObjectName, KnownObject]],
     overrides: Mapping[ObjectName, bool] = MappingProxyType({}),
     paces: BrokerPaces | None = None,
+    is_expiring: Callable[[int], bool] = lambda _slot: False,
 ) -> ReportedObjects:
     """Convert a broker's definitions to the details that Warren stores for each object.
 
     `registered` holds the objects that are already stored. `overrides` holds the queues that users marked as
-    dead-letter queues (True) or as ordinary queues (False).
+    dead-letter queues (True) or as ordinary queues (False). `is_expiring` takes a queue's ID.
     """
     declarations = ReportedObjects(remarks=list(declared.remarks), paged=declared.is_queue_list_paginated)
     declarations.complete = frozenset(
@@ -108,7 +110,7 @@ def convert_definitions_to_object_details(
     if declared.queues is not None:
         before = registered.get(Kind.QUEUE, {})
         declarations.details[Kind.QUEUE] = _encode_queue_details(
-            declared, before, overrides, declarations.remarks, paces
+            declared, before, overrides, declarations.remarks, paces, is_expiring
         )
     return declarations
 
@@ -177,6 +179,7 @@ def _encode_queue_details(
     overrides: Mapping[ObjectName, bool],
     remarks: list[str],
     paces: BrokerPaces | None,
+    is_expiring: Callable[[int], bool],
 ) -> dict[ObjectName, bytes]:
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = _group_by_vhost(declared.operator_policies)
@@ -239,7 +242,11 @@ def _encode_queue_details(
             dead_letters_to=part.targets,
             role_unknown=name in uncertain and (stored.type is None or stored.role_unknown),
             dead_letter_faults=part.faults,
-            waits=part.waits or _delays_for_consumed_queues(name, draft, part.targets, was_consumed),
+            waits=part.waits
+            or (
+                _leads_to_consumed_queues(name, part.targets, was_consumed)
+                and (_has_ttl(draft) or (not part.sources.count and _has_message_ttls(before.get(name), is_expiring)))
+            ),
             prefetch=limit,
             prefetch_consumers=None if limit is None else consumers,
             last_clients=clients.get(name, stored.last_clients),
@@ -279,17 +286,29 @@ def _map_auto_delete_queues_to_exchanges(declared: BrokerDefinitions) -> dict[Ob
     return {ObjectName(*queue): tuple(sorted(names)) for queue, names in sources.items()}
 
 
-def _delays_for_consumed_queues(
-    name: ObjectName, queue: QueueDetail, targets: Sequence[str], was_consumed: Callable[[ObjectName], bool]
+def _leads_to_consumed_queues(
+    name: ObjectName, targets: Sequence[str], was_consumed: Callable[[ObjectName], bool]
 ) -> bool:
-    """Return whether a queue behaves like a delay queue: it never had a subscriber, and expires into work queues."""
+    """Return whether a queue may be a delay queue: it never had a subscriber, and dead-letters to work queues."""
     return (
         bool(targets)
-        and ("x-message-ttl" in queue.arguments or "message-ttl" in queue.effective_policy)
         and not any(map(is_named_like_dead_letter_queue, (name.name, *targets)))
         and not was_consumed(name)
         and all(was_consumed(ObjectName(name.vhost, target)) for target in targets)
     )
+
+
+def _has_ttl(queue: QueueDetail) -> bool:
+    return "x-message-ttl" in queue.arguments or "message-ttl" in queue.effective_policy
+
+
+def _has_message_ttls(queue: KnownObject | None, is_expiring: Callable[[int], bool]) -> bool:
+    """Return whether a queue's name or behavior shows that each message has its own TTL."""
+    if queue is None:
+        return False
+    stored = _decode_stored_detail(queue)
+    was_seen_expiring = stored.waits and not _has_ttl(stored)
+    return is_named_like_delay_queue(queue.name) or was_seen_expiring or is_expiring(queue.slot)
 
 
 def _get_broker_version(declared: BrokerDefinitions) -> str:

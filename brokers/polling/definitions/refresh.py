@@ -7,6 +7,7 @@ transactions so that polls don't have to wait for the database.
 import logging
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 
 import msgspec
 from django.db import DatabaseError
@@ -15,6 +16,7 @@ from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
 from brokers.jobs.periodic.parts import record_failure
 from brokers.metrics.consumer_states.pace_store import get_broker_paces
+from brokers.metrics.exits.counts import is_expiring
 from brokers.metrics.lag.time_lag_tracker import estimate_message_ages_by_queue
 from brokers.metrics.series import store
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot
@@ -96,6 +98,7 @@ def _fetch_and_store_definitions(broker: Broker, token: str, began_ms: int) -> P
         _index_objects_by_name(directory),
         load_broker_overrides(broker),
         get_broker_paces(broker.id, began_ms) if declared.stuck else None,
+        partial(is_expiring, broker.id, began_ms),
     )
     _raise_if_claim_lost(broker, token)
     _register_new_objects(broker, declarations, directory, began_ms)

@@ -1,6 +1,7 @@
 """Tests for the queue details derived from definitions: dead-letter sources, retry queues and state."""
 
 import msgspec
+import pytest
 
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
@@ -40,6 +41,28 @@ def make_definitions(*queues: Queue) -> BrokerDefinitions:
 def test_streams_are_not_listed_as_feeding_a_dlq() -> None:
     found = derive_details(make_definitions(make_queue("orders"), make_queue("log", "stream"), make_queue("dlq")))
     assert (found["dlq"].dead_letters_of, found["dlq"].dead_letter_sources) == (("orders",), 1)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_expiring", "stored", "waits"),
+    [
+        ("taskiq.delay", False, QueueDetail(), True),
+        ("later", True, QueueDetail(), True),
+        ("later", False, QueueDetail(), False),
+        ("later", False, QueueDetail(waits=True), True),
+        ("later", False, QueueDetail(waits=True, arguments={"x-message-ttl": 5000}), False),
+        ("taskiq.delay", True, QueueDetail(last_clients=("worker",)), False),
+    ],
+)
+def test_delay_queue_without_a_ttl_of_its_own(name, is_expiring, stored, waits):
+    route = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"}
+    declared = make_definitions(make_queue("orders"), make_queue(name, **route), make_queue("dlq"))
+    known = {
+        ObjectName("v", queue): KnownObject(slot, "v", queue, msgspec.json.encode(detail), 0, None)
+        for slot, (queue, detail) in enumerate({name: stored, "orders": QueueDetail(last_clients=("worker",))}.items())
+    }
+    found = convert_definitions_to_object_details(declared, {Kind.QUEUE: known}, is_expiring=lambda _: is_expiring)
+    assert msgspec.json.decode(found.details[Kind.QUEUE][ObjectName("v", name)], type=QueueDetail).waits == waits
 
 
 def test_queue_details_are_kept_if_bindings_cannot_be_fetched() -> None:
