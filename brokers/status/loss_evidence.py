@@ -25,6 +25,8 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.rabbitmq.dead_letters.routes import Reason
 
+# From this many messages at once, a loss is no test's leftover and no brief pause of a consumer.
+LARGE_LOSS = 200
 # A cluster takes up to a minute to notice that a node is gone, and a single node about as long to recover its queues.
 _NOTICE_MS = 60_000
 # A node that rejoins a cluster adds its old depths to the current ones for two minutes (measured on 4.3).

@@ -131,7 +131,9 @@ def _list_unknown_outcomes(ledger: Ledger, column: int, values: Mapping[str, flo
 
 def _add_destinations(history: ExitHistory, slot: int, values: Mapping[str, float]) -> Outcomes:
     routes = history.routes
-    published_to = {target for target, found in history.publishers.items() if found == [slot]}
+    has_moved = values.get("moved", 0) > 0
+    candidates = history.publishers.items()
+    published_to = {target for target, found in candidates if found == [slot] or (has_moved and slot in found)}
     delays = {target for target in published_to if routes.get_settings(target).detail.waits}
     return Outcomes(
         **values,

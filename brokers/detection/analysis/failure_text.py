@@ -65,7 +65,7 @@ def _describe_failed_deliveries(seen: Outcomes, *, is_lost: bool) -> str:
         (seen.rejected, f"rejected and {destination}"),
         (seen.over_delivery_limit, f"over the delivery limit and {destination}"),
         (seen.moved, f"moved to {format_names(seen.error_queues)} by the consumer"),
-        (seen.retried, f"retried through {format_names(seen.retry_queues)}"),
+        (seen.retried, f"retried through {format_names(seen.retry_queues) if seen.retry_queues else 'a retry queue'}"),
     )
     listed = [f"{formats.format_count(n)} {text}" for n, text in sorted((p for p in parts if p[0] > 0), reverse=True)]
     share = formats.format_percent(seen.failed / max(1, seen.failed + seen.acked))

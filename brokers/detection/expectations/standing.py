@@ -18,7 +18,9 @@ from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
 
-# These three times count from the first poll. A standing fault leaves its first evidence within this time.
+# These four times count from the first poll. A new broker's queues are all listed within this time.
+_FIRST_LISTING_MS = 30_000
+# A standing fault leaves its first evidence within this time.
 _FIRST_EVIDENCE_MS = 90_000
 # Until then, a higher level is a better measurement, and not a change.
 _SETTLING_MS = 115_000
@@ -63,6 +65,11 @@ def find_first_poll_ms(broker_id: int) -> int | None:
     """Return when Warren first read the broker, which is later than its creation if it was unreachable or paused."""
     own = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.VHOST.value)
     return min(own.values_list("first_seen_ms", flat=True), default=None)
+
+
+def find_first_listing_ms(broker_id: int) -> int:
+    """Return when Warren had seen all queues that existed when the broker was added."""
+    return (find_first_poll_ms(broker_id) or 0) + _FIRST_LISTING_MS
 
 
 def _correct_question(row: Silence, finding: Finding) -> None:

@@ -11,11 +11,12 @@ from brokers.core.arrays import fmax, fmin
 from brokers.core.clock import MINUTE_MS
 from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.exits import frames as polls
+from brokers.metrics.exits.claims import UNCOUNTED_OUTFLOW, LoadSettings, find_claims
 from brokers.metrics.exits.routes import ExitSettings
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
-from brokers.metrics.series.metrics import DISCARDED, Kind
+from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.reduced_snapshots import TOTAL
 from brokers.rabbitmq.dead_letters.routes import Reason
 
@@ -23,6 +24,8 @@ from brokers.rabbitmq.dead_letters.routes import Reason
 _IN_FLIGHT = 4
 # A queue that wasn't visible for this long may have been drained unseen.
 _BLIND_MS = 10 * MINUTE_MS
+# Evidence explains a drop if the drop is at most this many times as large.
+_EXPLAINED = 4 / 3
 # A node reports partial depths while it recovers its queues.
 _RECOVERY_MS = 45_000
 # In a failover, a depth is compared with the polls of this period.
@@ -50,6 +53,8 @@ class Drop(msgspec.Struct, omit_defaults=True):
     is_reset: bool = False
     # A node that held the queue was still up when the messages were found missing, so no restart explains the drop.
     has_survivor: bool = False
+    # A count of the broker could explain this drop or another one, but not both.
+    is_contested: bool = False
 
 
 def get_margin_ms(snapshot: LatestSnapshot) -> int:
@@ -118,12 +123,13 @@ def _count_trusted(frames: Sequence[Snapshot], slots: polls.Slots, merged_ms: in
 class DropJudge:
     """Counts the messages of a drop that nothing accounts for."""
 
-    def __init__(self, snapshot: LatestSnapshot, margin_ms: int) -> None:
+    def __init__(self, snapshot: LatestSnapshot, margin_ms: int, load_settings: LoadSettings) -> None:
         self._snapshot = snapshot
         self._margin_ms = margin_ms
         self._counted = polls.select_counted(snapshot.recent)
         self._counted_ms = self._counted[-1].at_ms if self._counted else snapshot.at_ms
         self._measure = cache(partial(polls.measure_broker_count, snapshot.recent))
+        self._find_claims = cache(partial(find_claims, self._counted, load_settings))
 
     def is_settled(self, drop: Drop) -> bool:
         """Return whether the counters have caught up with a drop."""
@@ -146,8 +152,16 @@ class DropJudge:
     def count_accounted(self, drop: Drop, own: ExitSettings, targets: Sequence[int]) -> float:
         """Count the messages that may have expired, been dead-lettered, or gone to a client such as a shovel."""
         period = (drop.seen_ms - self._margin_ms, drop.noticed_ms + self._margin_ms)
+        claims = self._find_claims(*period)
+
+        def share(count: float, counter: str) -> float:
+            """Return the part of a broker counter's increase that other queues don't need."""
+            rest, own_share = claims.divide(count, counter, drop.slot, drop.depth, own)
+            drop.is_contested |= own_share < drop.depth / _EXPLAINED < rest
+            return own_share
+
         surges = [self._measure(counter, *period)[not math.isnan(drop.delivered)] for counter in polls.OUTFLOWS]
-        accounted = float(np.nan_to_num(surges).max())
+        accounted = share(float(np.nan_to_num(surges).max()), UNCOUNTED_OUTFLOW)
         is_gone = drop.back_ms is None
         if is_gone:
             # A deleted queue's counters can outlast its depth.
@@ -155,17 +169,15 @@ class DropJudge:
             accounted += float(polls.count_outflow(after, np.array([drop.slot], dtype=np.uint32))[0])
         # Only a delivered message can be rejected, and deliveries since the drop are counted elsewhere.
         for reason in Reason if drop.delivered > 0 else (Reason.EXPIRED, Reason.MAXLEN):
-            discarded = DISCARDED.get((reason, own.detail.type or ""), "")
-            total, surge = self._measure(discarded if own.lacks_exchange else f"dead_lettered_{reason}", *period)
+            counter = own.get_counter(reason)
+            total, surge = self._measure(counter, *period)
             if reason is Reason.EXPIRED and own.ttl_s < math.inf:
                 may_be_due = not (is_gone or drop.is_restart) or own.ttl_s * 1000 <= period[1] - period[0]
-                accounted = max(accounted, drop.depth * may_be_due if math.isnan(total) else total)
-            elif reason is Reason.MAXLEN:
-                # A new length limit cuts a queue short before Warren has read the limit, but doesn't empty the queue.
-                is_cut = self._snapshot.table(Kind.QUEUE).get_value(drop.slot, "ready") > 0
-                accounted = float(np.fmax(accounted, surge * is_cut))
-            else:
-                accounted = float(np.fmax(accounted, surge))
+                accounted = max(accounted, drop.depth * may_be_due if math.isnan(total) else share(total, counter))
+            # A new length limit cuts a queue short before Warren has read the limit, but doesn't empty the queue.
+            elif reason is not Reason.MAXLEN or self._snapshot.table(Kind.QUEUE).get_value(drop.slot, "ready") > 0:
+                accounted = float(np.fmax(accounted, np.minimum(surge, share(total, counter))))
+        drop.is_contested &= accounted > 0
         frames = polls.select_covering(self._snapshot.recent, *period)
         if targets and frames:
             slots = np.array(sorted(targets), dtype=np.uint32)
@@ -239,5 +251,5 @@ def _confirm(drop: Drop, own: ExitSettings, estimate: float, at_least: float) ->
     """Return the estimated loss, if the loss is certain and is a large part of the drop."""
     accounted = drop.accounted or 0
     tolerance = _IN_FLIGHT if own.detail.last_clients or drop.delivered > 0 else 0
-    is_certain = min(estimate, at_least) - accounted > max(tolerance, estimate / 4)
-    return round(estimate) if is_certain else 0
+    is_certain = min(estimate, at_least) - accounted > max(tolerance, estimate - estimate / _EXPLAINED)
+    return round(estimate - accounted * drop.is_contested) if is_certain else 0

@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from brokers.core.arrays import fmax, maximum, minimum
 from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits.copies import count_copies, flag_lossy, narrow_by_rejections
 from brokers.metrics.exits.readings import COUNTERS, STATE, Reading, align_queues, select_series
 from brokers.metrics.exits.routes import ExitRoutes, ExitSettings
 
@@ -53,6 +54,8 @@ class Ledger:
     # The parts of `acked` that consumers published to an error queue and to a retry queue.
     moved: Floats
     republished: Floats
+    # The part of `acked` that consumers rejected instead, after publishing it. RabbitMQ counts it as discarded.
+    copied: Floats
     # Gauges. `unacked_swing` is how far the true value may be from the reported one.
     ready: Floats
     unacked: Floats
@@ -97,6 +100,11 @@ def compute_increase(totals: Floats, start: Starts) -> Floats:
     return increase
 
 
+def count_waiting_requeues(ready: Floats, unacked: Floats) -> Floats:
+    """Return how many of the ready messages a consumer may have held when it left."""
+    return minimum(ready, np.maximum.accumulate(unacked) - unacked)
+
+
 def find_unbalanced_queues(readings: Sequence[Reading]) -> Flags:
     """Return a mask of the last reading's queues from which a message may have left without an ack.
 
@@ -128,13 +136,24 @@ def find_publishers(readings: Sequence[Reading], routes: ExitRoutes) -> dict[int
         if not (is_consumed and slot not in routes.sources and routes.queues[slot].name.endswith("failed")):
             active[slot] = published[:, column]
     workers = np.array(sorted({worker for slot in active for worker in routes.republishers[slot]}), dtype=np.uint32)
-    acks = _count_traffic(readings, workers)[1]
+    handled = _count_handled(readings, routes, workers)
     found = {}
     for slot, counts in active.items():
         columns = np.searchsorted(workers, routes.republishers[slot])
-        matches = workers[columns[_match_acks(counts, acks[:, columns])]]
+        matches = workers[columns[_match_acks(counts, handled[:, columns])]]
+        if len(matches) > 1:
+            matches = narrow_by_rejections(readings, routes, counts.sum(), matches)
         found[slot] = (_narrow_by_requeues(readings, counts, matches) if len(matches) > 1 else matches).tolist()
     return found
+
+
+def _count_handled(readings: Sequence[Reading], routes: ExitRoutes, slots: NDArray[np.uint32]) -> Floats:
+    """Return each queue's acks between readings. Without a dead-letter route, a rejection can follow a copy too."""
+    acks = _count_traffic(readings, slots)[1]
+    if (is_lossy := flag_lossy(routes, slots)).any():
+        series = select_series(readings, slots[is_lossy])
+        acks[:, is_lossy] = fmax(np.diff(series["delivered"] - series["redelivered"], axis=0), acks[:, is_lossy])
+    return acks
 
 
 def _narrow_by_requeues(
@@ -196,6 +215,18 @@ def build_ledger(
     before, after = _get_neighbors(unacked)
     moved, republished, retrying = _read_linked_queues(readings, routes, ids, publishers)
     settings = [routes.get_settings(slot) for slot in ids]
+    returned = _smooth(add_up(steps["delivered"] - acked - steps["unacked"]))
+    removed = _smooth(add_up(steps["published"] - acked - steps["total"]))
+    ready = fmax(series["total"] - unacked, 0)
+    refused = returned - redelivered - count_waiting_requeues(ready, unacked)
+    to_error, to_retry = count_copies(readings[:length], routes, publishers, slots, refused[:length], removed[:length])
+    # The copies are spread over the period as the rejections are.
+    progress = maximum(refused, 0) / maximum(refused[length - 1], 1)
+    copied = progress * (to_error + to_retry)
+    moved = maximum(moved, progress * to_error)
+    republished = maximum(republished, progress * to_retry)
+    lost = refused[length - 1] - to_error - to_retry
+    removed -= progress * np.clip(removed[length - 1] - lost, to_error, to_error + to_retry)
     delays = ([routes.get_settings(other).ttl_s for other in routes.retry_queues.get(slot, ())] for slot in ids)
     return Ledger(
         times_s=times_s[:length],
@@ -209,13 +240,14 @@ def build_ledger(
         retry_delay_s=np.array([min(seconds, default=np.inf) for seconds in delays]),
         published=add_up(steps["published"])[:length],
         delivered=add_up(steps["delivered"])[:length],
-        acked=add_up(acked)[:length],
+        acked=(add_up(acked) + copied)[:length],
         redelivered=redelivered[:length],
-        returned=_smooth(add_up(steps["delivered"] - acked - steps["unacked"]))[:length],
-        removed=_smooth(add_up(steps["published"] - acked - steps["total"]))[:length],
+        returned=(returned - copied)[:length],
+        removed=removed[:length],
+        copied=copied[:length],
         moved=moved[:length],
         republished=republished[:length],
-        ready=fmax(series["total"] - unacked, 0)[:length],
+        ready=ready[:length],
         unacked=unacked[:length],
         unacked_swing=maximum(abs(before - unacked), abs(after - unacked))[:length],
         total=series["total"][:length],

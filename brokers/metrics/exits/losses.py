@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
-from brokers.metrics.exits.ledger import Flags, Ledger, build_ledger, find_unbalanced_queues
+from brokers.metrics.exits.ledger import Flags, Ledger, build_ledger, find_publishers, find_unbalanced_queues
 from brokers.metrics.exits.readings import Reading, select_series
 from brokers.metrics.exits.routes import ExitRoutes
 from brokers.metrics.exits.shortfalls import Shortfalls, count_unacked_exits, measure_shortfalls
@@ -63,9 +63,10 @@ def find_losses(
     if not routes.dead_ends and all(counter is not None and counter[-1] == 0 for counter in counters):
         return losses
     periods = [readings[-_RECENT_READINGS:], readings] if len(readings) > _RECENT_READINGS else [readings]
+    publishers = find_publishers(readings, routes)
     for period in periods:
         slots = period[-1].slots[_select_queues(period, routes)]
-        ledger = build_ledger(period, routes, slots, {})
+        ledger = build_ledger(period, routes, slots, publishers)
         queues = map(routes.queues.get, slots.tolist())
         is_hidden = np.array([one is not None and one.vhost in unreadable_vhosts for one in queues], dtype=np.bool_)
         for reason, counter, members in _group_by_counter(ledger):
@@ -122,6 +123,8 @@ def _add_losses(
 ) -> None:
     counted = _read_counter(readings, counter)
     rows = np.arange(len(ledger.times_s))
+    if counted is not None and reason is Reason.REJECTED:
+        counted = _subtract_copies(counted[rows], ledger.copied[:, members].sum(axis=1))
     if not (members.any() if counted is None else counted[rows[-2]] > 0):
         return
     beat_s = float(np.fmax(readings[-1].totals.get("statistics_interval", np.nan), BEAT_MS / 1000))
@@ -144,6 +147,9 @@ def _add_losses(
         named |= matches
         explained = totals[-1, named].sum()
         margin = (found.error + found.noise)[named].sum()
+        if named.sum() > 1 and explained > counted[-1] + margin:
+            # One of the queues was purged, or is missing messages for another reason.
+            totals = totals * counted[-1] / explained
         # Prometheus has the counters of the queues in unreadable vhosts, but not their settings.
         exits, is_certain = count_unacked_exits(ledger, beat_s)
         suspects = is_hidden & ~members & ~is_temporary & (exits > 0) & (exits <= 2 * counted[-1])
@@ -161,6 +167,13 @@ def _add_losses(
             margin = found.error[column] + found.noise[column]
             loss = Loss(reason, ledger.times_s, totals[:, column], margin=margin, is_counted=counted is not None)
             losses.by_queue[int(ledger.slots[column]), reason] = loss
+
+
+def _subtract_copies(counted: Floats, copied: Floats) -> Floats:
+    """Remove the rejections that lost nothing from the broker's count, which is up to a reading ahead of them."""
+    ahead = np.append(copied[1:], 2 * copied[-1] - copied[-2])
+    rest: Floats = np.minimum.accumulate(np.maximum(counted - ahead, 0)[::-1])[::-1]
+    return rest if copied.any() else counted
 
 
 def _match_count(found: Shortfalls, possible: Flags, count: float) -> Flags:

@@ -2,21 +2,26 @@
 
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import combinations_with_replacement
 
+from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
 from brokers.core.object_cache import cache_per_object
+from brokers.metrics.series.compact import KEEP_MS
+from brokers.metrics.series.metrics import DISCARDED, Kind
 from brokers.rabbitmq.dead_letters.problems import Code
 from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import QueueDetail, decode_queue_detail
+from brokers.registry.models import BrokerObject
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_known_as_temporary
 
 # NServiceBus, Rebus, Symfony Messenger and EasyNetQ move the failures of all queues to one error queue.
-_SHARED_ERROR_QUEUES = frozenset({"error", "error.queue", "failed", "EasyNetQ_Default_Error_Queue"})
+SHARED_ERROR_QUEUES = frozenset({"error", "error.queue", "failed", "EasyNetQ_Default_Error_Queue"})
 _RETRY_NAME = re.compile(r"retry|retries|backoff", re.IGNORECASE)
 # The default of quorum queues since RabbitMQ 4.0.
 _DELIVERY_LIMIT = 20
@@ -78,6 +83,10 @@ class ExitSettings:
     def drops(self, reason: Reason) -> bool:
         return self.loses_dead_letters or reason in self.cycle_reasons
 
+    def get_counter(self, reason: Reason) -> str:
+        """Return the broker's counter of the messages that leave for a reason, or "" if it has none."""
+        return DISCARDED.get((reason, self.detail.type or ""), "") if self.lacks_exchange else f"dead_lettered_{reason}"
+
 
 @dataclass(frozen=True, slots=True)
 class ExitRoutes:
@@ -86,6 +95,7 @@ class ExitRoutes:
     - `targets`: the queues that receive a queue's dead letters. `sources` is the reverse.
     - `retry_queues`: the targets that return messages to the queue after a delay.
     - `republishers`: for an error queue or retry queue, the queues whose consumers may publish failed messages to it.
+    - `retried`: the queues that have, or recently had, a retry queue to which their consumers publish.
     - `dead_ends`: the queues whose dead-letter exchange exists, but routes to no queue or in a cycle.
     """
 
@@ -94,6 +104,7 @@ class ExitRoutes:
     sources: dict[int, list[int]] = field(default_factory=dict)
     retry_queues: dict[int, list[int]] = field(default_factory=dict)
     republishers: dict[int, list[int]] = field(default_factory=dict)
+    retried: set[int] = field(default_factory=set)
     dead_ends: list[int] = field(default_factory=list)
 
     def get_settings(self, slot: int) -> ExitSettings:
@@ -112,11 +123,13 @@ def get_exit_routes(broker_id: int, queues: Sequence[KnownObject]) -> ExitRoutes
     """Return the routes between a broker's queues. They are cached until a definition changes."""
     key, cached = ([queue.slot for queue in queues], [queue.detail for queue in queues]), _cache.get(broker_id)
     if cached is None or cached[0] != key:
-        cached = _cache[broker_id] = key, build_exit_routes(queues)
+        gone = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE, gone_ms__gt=clock.now_ms() - KEEP_MS)
+        cached = _cache[broker_id] = key, build_exit_routes(queues, gone.values_list("vhost", "name"))
     return cached[1]
 
 
-def build_exit_routes(queues: Sequence[KnownObject]) -> ExitRoutes:
+def build_exit_routes(queues: Sequence[KnownObject], gone: Iterable[tuple[str, str]] = ()) -> ExitRoutes:
+    """`gone` has the vhosts and names of the recently deleted queues."""
     routes = ExitRoutes({queue.slot: queue for queue in queues})
     by_vhost: dict[str, dict[str, int]] = {}
     for queue in queues:
@@ -138,7 +151,24 @@ def build_exit_routes(queues: Sequence[KnownObject]) -> ExitRoutes:
         found = _find_republishers(routes, queue, by_vhost[queue.vhost])
         if found := [slot for slot in found if slot != queue.slot and routes.get_settings(slot).is_work_queue]:
             routes.republishers[queue.slot] = found
+            routes.retried.update(found if routes.get_settings(queue.slot).detail.waits else ())
+    unread = ((queue.vhost, queue.name) for queue in queues if routes.get_settings(queue.slot).detail.type is None)
+    routes.retried.update(_find_retried_by_name((*gone, *unread), by_vhost))
     return routes
+
+
+def _find_retried_by_name(queues: Iterable[tuple[str, str]], by_vhost: dict[str, dict[str, int]]) -> Iterator[int]:
+    """A retry queue can expire before its definition is read, so only its name leads to its work queue."""
+    for vhost, name in queues:
+        if _RETRY_NAME.search(name):
+            slots = by_vhost.get(vhost, {})
+            yield from (slots[part] for part in _list_name_parts(name) if part in slots)
+
+
+def _list_name_parts(name: str) -> set[str]:
+    """Return each run of whole words in a name."""
+    words = list(re.finditer(r"[^._:-]+", name))
+    return {name[first.start() : last.end()] for first, last in combinations_with_replacement(words, 2)} - {name}
 
 
 def _find_republishers(routes: ExitRoutes, queue: KnownObject, slots: dict[str, int]) -> list[int]:
@@ -156,7 +186,7 @@ def _find_republishers(routes: ExitRoutes, queue: KnownObject, slots: dict[str, 
     plain_name = queue.name.removeprefix("error.").removesuffix(".error")
     if plain_name != queue.name and plain_name in slots:
         return [slots[plain_name]]
-    return list(slots.values()) if queue.name in _SHARED_ERROR_QUEUES else routes.sources.get(queue.slot, [])
+    return list(slots.values()) if queue.name in SHARED_ERROR_QUEUES else routes.sources.get(queue.slot, [])
 
 
 @cache_per_object

@@ -10,7 +10,7 @@ import numpy as np
 
 from brokers.core.arrays import fmax, maximum, minimum
 from brokers.metrics.counters.statistics_interval import Floats
-from brokers.metrics.exits.ledger import Flags, Ledger
+from brokers.metrics.exits.ledger import Flags, Ledger, count_waiting_requeues
 from brokers.rabbitmq.dead_letters.routes import Reason
 
 # Without a queue TTL, messages must leave in this many steps to show that they have their own TTL and weren't purged.
@@ -40,9 +40,11 @@ def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: F
     is_blind = ledger.receives_dead_letters | ~ledger.has_inflow_count
     error = _bound_error(ledger, beat_s)
     if reason in {Reason.REJECTED, Reason.DELIVERY_LIMIT}:
-        # A requeued message that is still waiting looks refused, so the depth must confirm that it left.
+        # A requeued message that is still waiting looks refused, so the depth must confirm that it left. That is
+        # inexact, so the messages that a consumer may have held when it left don't count at all.
         left = np.where(is_blind, maximum(refused - ledger.ready, 0), ledger.removed)
-        balances = [left, refused if reason is Reason.REJECTED else np.where(is_blind, left, ledger.returned)]
+        rejected = refused - count_waiting_requeues(ledger.ready, ledger.unacked)
+        balances = [left, rejected if reason is Reason.REJECTED else np.where(is_blind, left, ledger.returned)]
     else:
         balances = [ledger.removed, ledger.removed - refused]
     totals = np.minimum(*map(_keep_lasting_rises, balances))

@@ -37,6 +37,10 @@ class ScriptedBroker:
         self.queues[name] = SnapshotObject(self.vhost, name, metrics, QueueDetail("quorum", durable=True, **detail))
         return metrics
 
+    def add_now(self) -> None:
+        """Make it a broker that Warren has only just seen."""
+        slots.assign_object_ids(self.row, Kind.VHOST, [slots.ObjectName("", self.vhost)], self._clock.now_ms)
+
     def delete(self, name: str) -> None:
         del self.queues[name]
         slot = self.row.objects_seen.get(kind=Kind.QUEUE, name=name).slot

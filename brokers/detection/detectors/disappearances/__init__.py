@@ -1,7 +1,7 @@
 """Reports messages that disappear at once: in a purge, in a restart, or with their queue, vhost or broker."""
 
 from collections.abc import Iterator, Sequence
-from functools import cache
+from functools import cache, partial
 
 import msgspec
 import numpy as np
@@ -126,7 +126,8 @@ def _judge_drops(
 ) -> Iterator[tuple[KnownObject, Event]]:
     """Yield an event for each drop that a healthy cluster confirms, and keep only the undecided drops."""
     snapshot = context.snapshot
-    judge = DropJudge(snapshot, margin_ms)
+    get_own_changes = cache(lambda since_ms: OwnChanges(context.broker, since_ms))
+    judge = DropJudge(snapshot, margin_ms, partial(_load_rival_settings, context))
     due = [drop for drop in state.drops if judge.is_settled(drop)]
     state.drops = [drop for drop in state.drops if not judge.is_settled(drop)]
     # The queues that come back from a restart show whether the missing ones were wiped.
@@ -134,7 +135,6 @@ def _judge_drops(
     consumed = judge.find_consumed(due)
     due = [drop for drop in due if drop.slot not in consumed]
     queues = _load_queues(snapshot, [drop.slot for drop in due])
-    get_own_changes = cache(lambda since_ms: OwnChanges(context.broker, since_ms))
     get_slots = cache(lambda: {(one.vhost, one.name): one.slot for one in snapshot.table(Kind.QUEUE).objects})
     for drop in due:
         queue = queues.get(drop.slot)
@@ -173,7 +173,16 @@ def _judge_drops(
             listed = [(messages, queue.vhost, queue.name)]
             event = Event(cause, "queue", queue.vhost, queue.name, drop.seen_ms, context.now_ms, messages, listed)
             event.is_inferred = not is_gone
+            event.is_contested = drop.is_contested
             yield queue, event
+
+
+def _load_rival_settings(context: Context, slots: Sequence[int], since_ms: int) -> dict[int, ExitSettings]:
+    if not slots:
+        return {}
+    own_changes = OwnChanges(context.broker, since_ms - MINUTE_MS)
+    queues = _load_queues(context.snapshot, slots).values()
+    return {one.slot: get_exit_settings(one) for one in queues if not own_changes.has_emptied(one.vhost, one.name)}
 
 
 def _is_followed(queue: KnownObject) -> bool:

@@ -52,8 +52,10 @@ class Event(msgspec.Struct):
     queue_count: int = 1
     # A queue still exists, so only its depth shows that the messages are gone.
     is_inferred: bool = False
-    # No application was using the queues.
-    is_unused: bool = False
+    # The queues were unused, or the loss looks like a test's cleanup.
+    is_minor: bool = msgspec.field(default=False, name="is_unused")
+    # Some of the queues' messages expired or were moved, but it is unknown whose. `messages` are the others.
+    is_contested: bool = False
 
     @property
     def code(self) -> str:
@@ -69,17 +71,18 @@ def merge_events(events: Sequence[Event], new: Sequence[Event]) -> list[Event]:
     for event in new:
         groups.setdefault((event.code, event.vhost), []).append(event)
     for (code, vhost), group in groups.items():
+        is_wide = len(group) > _SEPARATE_QUEUES or sum(event.is_contested for event in group) > 1
         for event in group:
             wider = merged.get((code, "vhost", vhost, vhost))
             is_joining = wider is not None and abs(event.since_ms - wider.since_ms) <= _TOGETHER_MS
             if code == faults.DATA_LOST:
                 key = (code, "broker", "", "")
-            elif is_joining or len(group) > _SEPARATE_QUEUES or event.cause is Cause.VHOST_DELETED:
+            elif is_joining or is_wide or event.cause is Cause.VHOST_DELETED:
                 key = (code, "vhost", vhost, vhost)
             else:
                 key = (code, "queue", vhost, event.name)
             known = merged.get(key)
-            if known and event.is_unused and key[1] == "vhost":
+            if known and event.is_minor and key[1] == "vhost":
                 # A vhost gets one such warning a day, and a warning never replaces a critical event.
                 event.since_ms = known.since_ms
             if known is None or key[1] == "queue" or abs(event.since_ms - known.since_ms) > _TOGETHER_MS:
@@ -87,7 +90,8 @@ def merge_events(events: Sequence[Event], new: Sequence[Event]) -> list[Event]:
                 continue
             known.cause = max(known.cause, event.cause, key=list(Cause).index)
             known.is_inferred |= event.is_inferred
-            known.is_unused &= event.is_unused
+            known.is_contested |= event.is_contested
+            known.is_minor &= event.is_minor
             known.messages += event.messages
             known.queue_count += event.queue_count
             known.queues = sorted([*known.queues, *event.queues], reverse=True)[:_LISTED_QUEUES]
@@ -145,13 +149,15 @@ def build_finding(broker_id: int, event: Event) -> Finding:
     elif event.kind != "queue" and event.queues:
         names = [formats.isolate_bidi_text(name) for _, _, name in event.queues[:3]]
         lost += f" from {format_truncated_list(names, event.queue_count)}"
+    if event.is_contested:
+        happened += " Other messages expired or were moved at the same time, so it is uncertain which queue lost them."
     happened = happened.format(queue_was="queue was" if is_single else "queues were")
     return Finding(
         code=event.code,
         kind=event.kind,
         vhost=event.vhost,
         name=event.name,
-        severity=Severity.WARNING if event.is_unused else Severity.CRITICAL,
+        severity=Severity.WARNING if event.is_minor else Severity.CRITICAL,
         title=title.format(Queue="Queue" if is_single else "Queues"),
         detail=f"{lost}. {happened}" if event.messages else f"{happened} No backlog is known to be lost.",
         advice=advice if is_inferred or not event.messages else f"{advice} {_REPUBLISH}",

@@ -1,0 +1,78 @@
+"""A count of the whole broker explains each message once."""
+
+import pytest
+
+from brokers.detection.detectors import disappearances, discards
+from tests.problems.loss.support import ScriptedBroker
+
+pytestmark = [pytest.mark.django_db, pytest.mark.gate]
+
+
+def consume(*queues, count=10):
+    for queue in queues:
+        for name in ("published", "delivered", "acknowledged"):
+            queue[name] += count
+
+
+@pytest.fixture
+def shop(clock):
+    return ScriptedBroker(clock, disappearances.DETECTOR, step_s=30)
+
+
+@pytest.mark.parametrize("is_expiry_claimed", [True, False])
+def test_expiry_on_another_queue_explains_no_purge(shop, is_expiry_claimed):
+    orders, quotes = shop.declare("orders", 3000), shop.declare("quotes", arguments={"x-message-ttl": 2000})
+    shop.run(4)
+    orders["ready"] = 0
+    quotes["published"] += 3000 * is_expiry_claimed
+    shop.totals["discarded_expired_quorum"] += 3000
+    assert [(one.name, one.messages) for one in shop.run(4).findings] == [("orders", 3000)] * is_expiry_claimed
+
+
+@pytest.mark.parametrize(("shoveled", "expected"), [(6000, []), (3000, [("vhost", 3000, {"a", "b"})])])
+def test_one_problem_names_the_queues_that_a_shovel_may_have_drained(shop, shoveled, expected):
+    queues = [shop.declare(name, 3000) for name in "ab"]
+    shop.run(4)
+    for queue in queues:
+        queue["ready"] = 0
+    shop.totals["delivered"] += shoveled
+    findings = shop.run(4).findings
+    assert [(one.kind, one.messages, {name for _, name in one.queues}) for one in findings] == expected
+    assert all("uncertain which queue" in one.detail for one in findings)
+
+
+def test_consumer_that_leaves_with_unacked_messages_is_not_blamed_for_rejections(clock):
+    shop = ScriptedBroker(clock, discards.DETECTOR)
+    letters = shop.declare("letters")
+    letters.update(consumers=1, published=5, delivered=5, unacked=5)
+    shop.declare("amqp10").update(consumers=1, delivered=float("nan"))
+    shop.run(5, lambda: consume(letters))
+    # The depth is older than the counters.
+    letters.update(consumers=0, unacked=0, ready=5, published=letters["published"] + 4)
+    shop.totals["discarded_rejected_quorum"] += 4
+    [finding] = shop.run(12).findings
+    assert (finding.kind, finding.messages) == ("broker", 4)
+    assert "amqp10" in finding.detail
+
+
+@pytest.mark.parametrize("has_error_queue", [True, False])
+def test_retries_through_queues_that_were_never_read_lose_only_what_no_queue_gained(clock, has_error_queue):
+    shop = ScriptedBroker(clock, discards.DETECTOR)
+    work = shop.declare("shipping")
+    failed = shop.declare("failed", named_like_dlq=True)
+    shop.declare("delay_orders_shipping_1093_retry")
+    shop.run(1)
+    shop.delete("delay_orders_shipping_1093_retry")
+    shop.run(4, lambda: consume(work))
+
+    def fail_four_times():
+        consume(work)
+        work["published"] += 5
+        work["delivered"] += 20
+        shop.totals["discarded_rejected_quorum"] += 20
+        for name in ("published", "ready"):
+            failed[name] += 5 * has_error_queue
+
+    shop.run(12, fail_four_times)
+    found = [(one.name, one.messages) for one in shop.run(4, lambda: consume(work)).findings]
+    assert found == ([] if has_error_queue else [("shipping", pytest.approx(60, rel=0.25))])
