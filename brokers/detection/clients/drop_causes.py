@@ -15,8 +15,11 @@ from brokers.detection.clients.queues import select_lasting_queues
 from brokers.detection.clients.reading import load_definitions, load_release
 from brokers.detection.routes import Routes
 from brokers.metrics.exits.readings import STEP_MS, load_readings, select_series
+from brokers.metrics.exits.routes import SHARED_ERROR_QUEUES
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.rabbitmq.dead_letters.queues import strip_dead_letter_affix
+from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from brokers.rabbitmq.libraries.generated_names import NameOrigin, find_name_origin
 from brokers.rabbitmq.management.channels import get_average_rate
@@ -57,6 +60,9 @@ class Routing(msgspec.Struct):
     publishers_rate: float = 0.0
     # Whether connections that also consume, as RPC servers do, can account for the messages.
     may_be_replies: bool = True
+    # The exchange is named like an error queue, and has no queue. Its failures come from `work_queue`, if known.
+    drops_failures: bool = False
+    work_queue: str = ""
 
 
 class Deletion(NamedTuple):
@@ -87,14 +93,14 @@ def may_lack_subscribers(exchange: KnownObject, routing: Routing) -> bool:
     """Return whether the messages could be events that nobody needs, or replies to callers that have left."""
     if not exchange.name:
         return routing.may_be_replies
-    if routing.cut_off:
+    if routing.cut_off or routing.drops_failures:
         return False
     return bool(routing.queues) or decode_object_detail(exchange.detail, ExchangeDetail).type == "topic"
 
 
 def choose_severity(broker: Broker, exchange: KnownObject, routing: Routing, now_ms: int) -> str | None:
     """Return the severity of unroutable messages that no deletion explains, or None if they are harmless."""
-    if not exchange.name or routing.vanished or routing.cut_off:
+    if not exchange.name or routing.vanished or routing.cut_off or routing.drops_failures:
         return "warning"
     connections = Observation.objects.filter(
         broker=broker, operation=UsageOperation.CONNECT, last_ms__gte=now_ms - DAY_MS
@@ -130,6 +136,10 @@ def read_bindings(api: Management, broker: Broker, exchange: KnownObject, routin
     routing.queues = select_lasting_queues(broker, exchange.vhost, bound)
     routing.keys = sorted({one.routing_key for one in bindings if one.source == exchange.name} - {""})
     routing.had_subscribers |= bool(bound) and not routing.queues
+    namesakes = {strip_dead_letter_affix(exchange.name), derive_work_queue_name(exchange.name)} - {exchange.name, ""}
+    queues = BrokerObject.objects.filter(broker=broker, kind="queue", vhost=exchange.vhost, gone_ms=None)
+    routing.work_queue = min(queues.filter(name__in=namesakes).values_list("name", flat=True), default="")
+    routing.drops_failures = not bound and (bool(routing.work_queue) or exchange.name in SHARED_ERROR_QUEUES)
 
 
 def find_down_queues(broker: Broker, snapshot: LatestSnapshot, exchange: KnownObject, routing: Routing) -> list[str]:

@@ -238,6 +238,8 @@ def _build_finding(
         detail += f" Published by {quote_names([name for name, _ in routing.publishers])}."
     users = {user for _, user in routing.publishers} or {""}
     affected = [*deletion.deleted, *deletion.unbound] or routing.down or routing.vanished or routing.cut_off
+    if routing.drops_failures and routing.work_queue:
+        affected = [*affected, routing.work_queue]
     queues = affected or routing.queues or [name for user in users for name in find_queues_of_user(broker, vhost, user)]
     query = {
         "vhost": vhost,
@@ -294,6 +296,12 @@ def _explain(exchange: KnownObject, routing: Routing, deletion: Deletion) -> tup
         return (
             f"RabbitMQ doesn’t route to a queue whose node is down: {quote_names(routing.down)}.",
             "Start the node, and republish the missed messages. A quorum queue stays available if one node fails.",
+        )
+    if routing.drops_failures:
+        source = f" of {quote_names([routing.work_queue])}" if routing.work_queue else ""
+        return (
+            f"By its name, the exchange carries the failed messages{source}, but no queue is bound to it.",
+            "Declare the error queue, and bind it to the exchange. Then check the consumer’s errors.",
         )
     if routing.vanished:
         doubt = "" if routing.were_bound else ", which may be unrelated"
