@@ -95,7 +95,7 @@ def test_only_a_run_of_small_steps_continues_an_uncounted_steady_loss(clock, lat
     shop.totals = {}
     queue = shop.declare("jobs", arguments={"x-message-ttl": 3000})
     queue.update(consumers=1)
-    steps = iter([0, 0, *[20] * 7, *later, 0, 0])
+    steps = iter([0, 0, *[40] * 7, *later, 0, 0])
 
     def work() -> None:
         for name, count in {"published": 20 + next(steps), "delivered": 20, "acknowledged": 20}.items():

@@ -13,6 +13,7 @@ from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.detectors.discards import text
 from brokers.detection.detectors.discards.episodes import BROKER, Episode, State
 from brokers.detection.detectors.discards.follow_ups import list_follow_ups
+from brokers.detection.expectations.standing import find_first_listing_ms, is_new_broker
 from brokers.jobs.periodic.parts import has_part_failed
 from brokers.metrics.consumer_states.pauses import GRACE_S
 from brokers.metrics.consumer_states.state import ConsumerState
@@ -183,6 +184,8 @@ def _report(
         if not episode.is_open:
             continue
         episode.is_routine = episode.is_routine and _is_routine_expiry(snapshot, episodes, episode)
+        if episode.is_routine:
+            episode.routine_ms = snapshot.at_ms
         if key not in ongoing and (ending := _find_ending(snapshot, episodes, episode)):
             episode.is_open = False
             if ending != _MOVED:
@@ -199,25 +202,33 @@ def _report(
 
 
 def _is_routine_expiry(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode) -> bool:
-    """Return whether messages expire only briefly, always have, or have no consumer that should get them."""
+    """Return whether few messages expire, briefly or as they did before, or no consumer should get them."""
     queue = episodes.find_queue(episode.slot)
     is_brief = episode.is_brief(episodes.cluster.settled_ms)
     if queue is None:
         candidates = map(get_exit_settings, filter(None, map(episodes.find_queue, episode.candidates)))
         has_dead_letters = any(own.detail.is_dead_letter_queue and own.ttl_s < math.inf for own in candidates)
-        return is_brief and not has_dead_letters
+        return is_brief and not has_dead_letters and not episode.is_fast
     own = get_exit_settings(queue)
     if own.exchange is not None or own.detail.all_source_queues.count or own.detail.is_dead_letter_queue:
         return False
     work = get_queue_work(snapshot, queue.slot)
     table = snapshot.table(Kind.QUEUE)
     is_away = table.get_value(queue.slot, "consumers") == 0
-    if is_away and (work.pattern is WorkPattern.INTERMITTENT or not (own.detail.last_clients or work.worked_ms)):
+    is_original = episode.since_ms - queue.first_seen_ms < _FROM_THE_START_MS
+    # Such a queue may have been losing messages, or have lost its consumer, before Warren saw it.
+    is_standing = is_original and is_new_broker(snapshot, snapshot.at_ms)
+    is_standing = is_standing and queue.first_seen_ms <= find_first_listing_ms(snapshot.broker_id)
+    if is_away and work.pattern is WorkPattern.INTERMITTENT:
         return True
+    if is_away and not (own.detail.last_clients or work.worked_ms):
+        return not (is_standing and episode.is_fast)
+    if episode.is_fast or (episode.is_repeat and not episode.is_large):
+        return not episode.is_fast
     is_stalled = table.get_value(queue.slot, "consumer_state") == ConsumerState.STALLED
     is_overdue = snapshot.at_ms - (work.worked_ms or 0) > 1000 * GRACE_S
     is_outage = is_overdue and (is_stalled or (is_away and work.pattern is not WorkPattern.BATCH))
-    is_usual = not episode.is_heavy and episode.since_ms - queue.first_seen_ms < _FROM_THE_START_MS
+    is_usual = is_original and not is_standing and not episode.is_heavy
     return not is_outage and (is_brief or is_usual)
 
 

@@ -6,6 +6,7 @@ import numpy as np
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.metrics.exits.losses import Loss
 from brokers.rabbitmq.dead_letters.routes import Reason
+from brokers.status.loss_evidence import LARGE_LOSS
 
 # Stands for a queue's ID if the queue is unknown.
 BROKER = -1
@@ -14,7 +15,8 @@ _STEADY_SIGHTINGS = 6
 _STEADY_GAP_MS = 35_000
 _STEADY_HOLD_MS = 2 * MINUTE_MS
 _SPORADIC_HOLD_MS = 10 * MINUTE_MS
-_RATE_SPAN_S = 300
+# A rate covers the short span if that has enough messages, so that a loss that gets worse shows soon.
+_RATE_SPAN_S, _SHORT_SPAN_S, _ENOUGH_FOR_RATE = 300, 120, 50
 _BURST_S = 30
 # Late readings join two short pauses of a consumer into a loss of over a minute.
 _BRIEF_MS = 2 * MINUTE_MS
@@ -44,15 +46,36 @@ class Episode(msgspec.Struct, omit_defaults=True):
     unbroken_ms: int = 0
     # Most of the recent loss was within `_BURST_S`. The small steps around that can be sampling errors.
     is_burst: bool = False
+    # How many messages were lost since `unbroken_ms`, and whether that has ever been a large loss.
+    unbroken_messages: float = 0
+    is_large: bool = False
+    # When the expiry was last found to be routine.
+    routine_ms: int = 0
+    # An earlier episode was small, and was reported.
+    is_repeat: bool = False
+
+    @property
+    def is_small_expiry(self) -> bool:
+        return self.reason is Reason.EXPIRED and not self.is_large
+
+    @property
+    def is_fast(self) -> bool:
+        """Whether a large loss takes no more than a minute."""
+        return self.is_large and self.per_minute >= LARGE_LOSS
 
     def is_brief(self, settled_ms: int) -> bool:
         """A failover spreads one burst over several readings, so only the time since `settled_ms` counts."""
         return not self.is_heavy and (self.is_burst or self.last_ms - max(self.unbroken_ms, settled_ms) < _BRIEF_MS)
 
     @property
+    def is_steady(self) -> bool:
+        return (self.is_heavy or self.sightings >= _STEADY_SIGHTINGS) and self.longest_gap_ms <= _STEADY_GAP_MS
+
+    @property
     def hold_ms(self) -> int:
         """How long nothing must be lost until the episode ends."""
-        if (self.is_heavy or self.sightings >= _STEADY_SIGHTINGS) and self.longest_gap_ms <= _STEADY_GAP_MS:
+        # A few messages expire each time that a device is offline.
+        if self.is_steady and not self.is_small_expiry:
             return _STEADY_HOLD_MS
         return min(max(_SPORADIC_HOLD_MS, 4 * self.longest_gap_ms), DAY_MS)
 
@@ -63,14 +86,16 @@ class Episode(msgspec.Struct, omit_defaults=True):
         rows = np.flatnonzero((steps > 0) & (times_ms > max(self.last_ms, after_ms))).tolist()
         is_after_pause = np.diff([self.last_ms, *times_ms[rows]]) > _STEADY_GAP_MS
         is_isolated = np.count_nonzero(~is_after_pause) < 2 and is_after_pause[:1].any()
-        has_ended = not self.is_open or (is_isolated and not loss.is_counted and self.hold_ms == _STEADY_HOLD_MS)
+        has_ended = not self.is_open or (is_isolated and not loss.is_counted and self.is_steady)
         # A loss that has ended is no evidence for a new one.
         if has_ended and steps[times_ms <= self.last_ms].any() and steps[rows].sum() <= loss.margin:
             return
         for row in rows:
             self._add(int(times_ms[row - 1]), int(times_ms[row]), float(steps[row]))
         if rows:
-            first = np.flatnonzero((steps > 0) & (loss.times_s > loss.times_s[rows[-1]] - _RATE_SPAN_S))[0]
+            age_s = loss.times_s[rows[-1]] - loss.times_s
+            has_enough = steps[age_s < _SHORT_SPAN_S].sum() >= _ENOUGH_FOR_RATE
+            first = np.flatnonzero((steps > 0) & (age_s < (_SHORT_SPAN_S if has_enough else _RATE_SPAN_S)))[0]
             span_s = loss.times_s[rows[-1]] - loss.times_s[first - 1]
             recent, times_s = steps[first:], loss.times_s[first:]
             is_near = abs(times_s[:, None] - times_s) <= _BURST_S / 2
@@ -90,7 +115,11 @@ class Episode(msgspec.Struct, omit_defaults=True):
         gap_ms = start_ms - self.last_ms if self.last_ms else 0
         if not self.is_open or gap_ms > _STEADY_GAP_MS:
             self.unbroken_ms = end_ms
+            self.unbroken_messages = 0
         if not self.is_open:
+            self.is_repeat = self.is_small_expiry and self.sightings > 0 and (self.is_repeat or not self.is_routine)
+            self.is_large = False
+            self.routine_ms = 0
             self.is_open = True
             self.since_ms = start_ms
             self.messages = 0
@@ -101,6 +130,8 @@ class Episode(msgspec.Struct, omit_defaults=True):
         self.longest_gap_ms = max(gap_ms, round(0.9 * self.longest_gap_ms))
         self.last_ms = end_ms
         self.messages += messages
+        self.unbroken_messages += messages
+        self.is_large |= self.unbroken_messages >= LARGE_LOSS
         self.sightings += 1
 
 

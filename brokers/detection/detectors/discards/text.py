@@ -41,6 +41,7 @@ _BY_LIMITS = frozenset({Reason.EXPIRED, Reason.MAXLEN})
 _SHORT_TTL_S = 3600
 # A start that is estimated from a failure state can be this much too early.
 _START_ERROR_MS = 30_000
+_JUDGING_MS = 150_000
 
 
 def identify_episode(broker_id: int, episode: Episode) -> ProblemIdentity:
@@ -82,7 +83,7 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
     reason = episode.reason
     is_refusing = reason is Reason.MAXLEN and own.rejects_when_full
     is_broken = own.exchange is not None and own.drops(reason) and not is_refusing
-    is_critical = is_broken or episode.is_heavy or reason is not Reason.EXPIRED
+    is_critical = is_broken or reason is not Reason.EXPIRED or (episode.is_heavy and episode.is_large)
     is_stalled = snapshot.table(Kind.QUEUE).get_value(queue.slot, "consumer_state") == ConsumerState.STALLED
     waited_s = own.ttl_s if reason is Reason.EXPIRED and own.ttl_s <= _SHORT_TTL_S else 0
     return Finding(
@@ -103,9 +104,17 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
         is_loss=True,
         last_loss_ms=episode.last_ms,
         may_be_intended=reason is not Reason.DELIVERY_LIMIT and not is_broken,
-        first_evidence_ms=episode.since_ms + _START_ERROR_MS if reason is Reason.REJECTED else None,
+        first_evidence_ms=_find_first_evidence(snapshot, episode),
         weight=60 + int(math.log10(1 + episode.per_minute / 60)),
     )
+
+
+def _find_first_evidence(snapshot: LatestSnapshot, episode: Episode) -> int | None:
+    if episode.reason is Reason.REJECTED:
+        return episode.since_ms + _START_ERROR_MS
+    # Expiry that stayed routine for longer than it takes to judge has got worse since.
+    worse_ms = episode.routine_ms - _JUDGING_MS - 6 * snapshot.cadence_ms
+    return worse_ms if worse_ms > episode.since_ms else None
 
 
 def lower_if_routine(finding: Finding, episode: Episode) -> Finding:
