@@ -1,6 +1,8 @@
 <?php
 // A Symfony Messenger worker, wired as FrameworkBundle does, with the default retries and a failure transport.
-// Usage: php symfony_app.php [json]. The default serializer is PHP's.
+// Usage: php symfony_app.php [json|steady]. The default serializer is PHP's.
+// With `steady`, it sends an order every second until its input closes. From APP_FAULT_AT, every fifth order
+// fails in the subscribers that APP_FAILING lists. Only `shipping` has retries and the failure transport.
 
 use Symfony\Component\DependencyInjection\ServiceLocator;
 use Symfony\Component\EventDispatcher\EventDispatcher;
@@ -26,6 +28,8 @@ function handle(string $subscriber, Order $order): void
 {
     $directory = getenv('APP_DIRECTORY');
     $fails = ('shipping' === $subscriber && !file_exists("$directory/FIXED")) || $order->billTo !== $order->shipTo;
+    $isBroken = str_contains((string) getenv('APP_FAILING'), $subscriber) && time() >= (float) getenv('APP_FAULT_AT');
+    $fails = $fails || ($isBroken && 0 === $order->id % 5);
     $result = $fails ? 'failed' : 'handled';
     file_put_contents("$directory/calls", "$subscriber $result $order->id\n", FILE_APPEND);
     if ($fails) {
@@ -97,5 +101,17 @@ foreach (range(0, 4) as $id) {
     $address = (object) ['street' => $id || $isJson ? 'Rue d\'Été "7" \\0' : "\xff"];
     $stamps = [new Messenger\Stamp\BusNameStamp('messenger.bus.default')];
     $transports['async_shipping']->send(new Messenger\Envelope(new Order($id, $address, $address), $stamps));
+}
+if ('steady' === ($argv[1] ?? '')) {
+    stream_set_blocking(STDIN, false);
+    $due = microtime(true);
+    $events->addListener(Messenger\Event\WorkerRunningEvent::class, function ($event) use ($transports, &$id, &$due) {
+        for (; $due < microtime(true); ++$due) {
+            $transports['async_shipping']->send(new Messenger\Envelope(new Order(++$id, 'home', 'home')));
+        }
+        if (!fgets(STDIN) && feof(STDIN)) {
+            $event->getWorker()->stop();
+        }
+    });
 }
 (new Messenger\Worker($transports, $bus, $events))->run();

@@ -6,9 +6,8 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from tests.apps.scorecard.application import ROOT, Environment
-from tests.apps.scorecard.workload import NODE, Setup, Workload
-from tests.support.installs.npm import install_npm_packages
+from tests.apps.scorecard.application import Environment
+from tests.apps.scorecard.workload import Setup, Workload
 from tests.support.rabbitmq.brokers import ProductionBroker, TestBroker
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.rabbitmq.production_profile import build_node_options
@@ -23,8 +22,7 @@ def start_broker(
 ) -> Iterator[Environment]:
     setup = workloads[0].setup
     folder.mkdir(parents=True, exist_ok=True)
-    if setup == NODE:
-        install_npm_packages(ROOT / "tests/apps/rascal")
+    setup.install()
     with ExitStack() as stack:
         cluster = LocalCluster(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="scorecard-"))), version)
         stack.callback(cluster.stop)

@@ -33,7 +33,7 @@ def list_false_claims(workloads: Sequence[Workload], observer: Observer) -> list
     """Return the losses that didn't happen, and the recoveries during an incident."""
     claims = [claim for workload in workloads for claim in list_false_recoveries(workload, observer)]
     for at_s, subject, text in _iter_statements(observer):
-        losing = [one for one in workloads if one.loses and at_s >= one.fault_s]
+        losing = [one for one in workloads if one.loses and (one.lost_before or at_s >= one.fault_s)]
         is_true = any(owns(one, subject) or not subject.get("vhost") for one in losing)
         if _LOSS.search(text) and not is_true:
             claims.append(f"{subject['name']}: {text}")

@@ -4,7 +4,10 @@ import math
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any
+
+from tests.apps.builds import install_libraries
 
 if TYPE_CHECKING:
     from tests.apps.scorecard.application import Application
@@ -26,6 +29,8 @@ class Setup:
     # Overrides rabbitmq.conf settings.
     config: Mapping[str, object] = field(default_factory=dict)
     plugins: tuple[str, ...] = ()
+    # Installs the libraries of its applications, before the clock starts.
+    install: Callable[[], object] = lambda: None
     # Adds a TLS listener whose certificate expires after this many days.
     certificate_days: int = 0
     # How long the workloads run before Warren's first poll.
@@ -34,7 +39,9 @@ class Setup:
     duration_s: int = 17 * 60
 
 
-NODE = Setup("node", is_production=False, plugins=("rabbitmq_mqtt",), warm_up_s=0)
+NODE = Setup(
+    "node", is_production=False, plugins=("rabbitmq_mqtt",), install=partial(install_libraries, "node"), warm_up_s=0
+)
 # These workloads don't fit the smallest instance together, so the limits are five times as high.
 PRODUCTION = Setup(
     "production",
@@ -75,6 +82,8 @@ class Workload:
     expected_s: float = math.inf
     # The workload really destroys messages, so Warren may say that they are gone.
     loses: bool = False
+    # It already destroyed a few before its fault.
+    lost_before: bool = False
     # How many warnings a healthy workload may send.
     allowed_warnings: int = 0
     # Only this period is scored, because other workloads take nodes down.
