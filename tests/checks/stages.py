@@ -214,6 +214,9 @@ _RELEASE = (
     _slow_tests("faults", "Killed processes and generated input", "soak"),
     _slow_tests("recordings", "The scorecard's recordings", "apps/scorecard", _PRINT, versions=()),
     _slow_tests(
+        "losses", "Losses beside real Symfony and Taskiq", "apps/scorecard/test_losses.py", _PRINT, versions=(NEWEST,)
+    ),
+    _slow_tests(
         "storage",
         "Collecting and undo lose no message",
         _CONSERVATION,

@@ -65,7 +65,7 @@ def _parse_arguments() -> argparse.Namespace:
         parser.error("--minutes must be greater than 0.")
     options.brokers = {}
     for workload in WORKLOADS.values():
-        if workload.setup.is_production and options.version != VERSIONS[-1]:
+        if (workload.setup.is_production or workload.setup.needs_newest) and options.version != VERSIONS[-1]:
             continue
         if {workload.name, workload.suite} & set(options.names):
             broker = f"{options.version}-{workload.setup.name}"
@@ -73,7 +73,7 @@ def _parse_arguments() -> argparse.Namespace:
             if options.replay and not (options.recordings / f"{broker}.json.xz").exists():
                 parser.error(f"{options.recordings} has no recording {broker}. Create one with --record.")
     if not options.brokers:
-        parser.error(f"The production profile requires RabbitMQ {VERSIONS[-1]}.")
+        parser.error(f"These workloads require RabbitMQ {VERSIONS[-1]}.")
     return options
 
 

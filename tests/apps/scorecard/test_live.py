@@ -21,11 +21,11 @@ def test_default_settings(version):
 
 
 def test_cluster_behind_a_balancer():
-    run_scorecard("routine", "failover", "replacement")
+    run_scorecard("routine", "failover", "replacement", "quiet")
 
 
 def test_cluster_behind_a_balancer_without_prometheus():
-    run_scorecard("routine", "failover", "replacement", "--no-prometheus")
+    run_scorecard("routine", "failover", "replacement", "quiet", "--no-prometheus")
 
 
 def test_production_profile():

@@ -26,6 +26,8 @@ class Setup:
     has_balancer: bool = False
     # The production profile with the stream plugins, and only a monitoring user for Warren.
     is_production: bool = True
+    # Without the production profile, a setup can otherwise run on every version.
+    needs_newest: bool = False
     # Overrides rabbitmq.conf settings.
     config: Mapping[str, object] = field(default_factory=dict)
     plugins: tuple[str, ...] = ()

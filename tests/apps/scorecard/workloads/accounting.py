@@ -19,7 +19,7 @@ def _install() -> None:
     _install_taskiq()
 
 
-ACCOUNTING = Suite(Setup("accounting", is_production=False, install=_install, duration_s=840))
+ACCOUNTING = Suite(Setup("accounting", is_production=False, needs_newest=True, install=_install, duration_s=840))
 _NO_LOSS = (r"\blost\b|losing",)
 _TTL = {"x-message-ttl": 10_000}
 _EMPTIED_S = 200
