@@ -44,6 +44,7 @@ _FULL_MS = 15_000
 _FAILING_MS = 60_000
 # Expiry is usual if it began this soon after Warren first saw the queue.
 _FROM_THE_START_MS = 120_000
+_RESUMING_MS = 90_000
 _MOST_ENDED_EPISODES = 500
 _MOVED = "The loss is now reported on its queue."
 
@@ -75,13 +76,20 @@ def detect_discards(context: Context) -> Result:
     episodes = _Episodes(state, snapshot)
     counted_ms = max((one.at_ms for one in snapshot.recent if "delivered" in one.table(Kind.QUEUE).columns), default=0)
     if counted_ms - state.at_ms >= _JUDGE_EVERY_MS:
+        usual_ms = max(snapshot.cadence_ms, context.broker.read_every_ms.get("queue.published", 0), 15_000)
+        if state.at_ms and counted_ms - state.at_ms > 4 * usual_ms:
+            state.resumed_ms = counted_ms
         state.at_ms = counted_ms
         history = load_exit_history(snapshot)
         bound = partial(bound_losses, failovers=episodes.cluster.failovers)
         losses = find_losses(history.readings, history.routes, bound, _list_unreadable_vhosts(snapshot))
         _count_queue_losses(snapshot, history, losses, episodes)
         _count_unexplained_losses(state, losses, episodes)
-    result, stopped = _report(snapshot, episodes, _count_heavy_losses(context, episodes))
+    ongoing = _count_heavy_losses(context, episodes)
+    # A gap in the readings doesn't show that a loss has stopped.
+    if snapshot.at_ms - state.resumed_ms < _RESUMING_MS:
+        ongoing.update(key for key in episodes.by_key if key[0] == BROKER or episodes.find_queue(key[0]))
+    result, stopped = _report(snapshot, episodes, ongoing)
     kept = [one for one in episodes.by_key.values() if one.is_open or snapshot.at_ms - one.last_ms < DAY_MS]
     kept.sort(key=lambda one: (not one.is_open, -one.last_ms))
     state.episodes = kept[: len(result.findings) + _MOST_ENDED_EPISODES]

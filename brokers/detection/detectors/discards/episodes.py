@@ -140,6 +140,8 @@ class State(msgspec.Struct):
 
     # The time of the last counter reading that was judged.
     at_ms: int = 0
+    # When the readings resumed after their last gap.
+    resumed_ms: int = 0
     episodes: list[Episode] = []
     # For each of the broker's counters, the time up to which its increases are accounted for.
     settled_ms: dict[str, int] = {}
