@@ -101,7 +101,7 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
     advised = next(explaining, problem) if problem.fault.code == BACKLOG else problem
     return ProblemDetails(
         chart=build_problem_chart(problem, own_alerts, window, changes, now_ms) if has_chart else None,
-        before=None if row.started_before else _rank_changes(list_related_changes(rights, problem, start_ms)),
+        before=list_preceding_changes(rights, row, now_ms),
         since=tuple(event for event in changes if event.at_ms > start_ms)[:_MOST_SINCE],
         notifications=describe_notifications(rights, row.problems, [alert.pk for alert in alerts], now_ms),
         advice="" if row.ended_ms else get_advice(advised),
@@ -116,6 +116,13 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
         exceptions=tuple((one, build_replay_url(rights, row, [one])) for one in row.failures[:3]),
         peek=build_peek_offer(rights, row, now_ms),
     )
+
+
+def list_preceding_changes(rights: Rights, row: ProblemRow, now_ms: int) -> tuple[Event, ...] | None:
+    """Return the changes just before a problem, the likeliest cause first, or None if its start is unknown."""
+    if row.started_before:
+        return None
+    return _rank_changes(list_related_changes(rights, row.problem, row.started_ms or now_ms))
 
 
 def _rank_changes(events: Sequence[Event]) -> tuple[Event, ...]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 
-from django.db.models import F
+from django.db.models import F, QuerySet
 
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
@@ -223,15 +223,30 @@ def list_resolved_problems(
     rights: Rights, listed: OpenProblems, vhost: str, filters: Filters, limit: int | None
 ) -> list[Problem]:
     """Return the problems of the filters' period that are over, starting with the latest."""
-    # The alarm that blocked the publishers has its own occurrence.
-    ended = filters.select_ended(Occurrence.objects.exclude(code=Code.PUBLISHERS_BLOCKED))
-    start_ms = filters.period.start_ms or 0
-    problems = [problem for problem in listed.ending if _get_end_ms(problem) >= start_ms]
+    problems = list_ending_problems(listed, filters)
     known = {problem.stored.id for problem in problems if problem.stored}
     for broker in listed.brokers.values():
-        rows = iter_stored_problems(get_visibility(rights, broker.pk), broker.pk, ProblemSelection(vhost), ended)
-        problems += (_build_resolved_problem(broker, *row) for row in islice(rows, limit) if row[1].id not in known)
+        stored = islice(iter_resolved_problems(rights, broker, vhost, select_resolved_records(filters)), limit)
+        problems += (problem for problem in stored if problem.stored and problem.stored.id not in known)
     return assign_owners(sorted(problems, key=_get_end_ms, reverse=True)[:limit])
+
+
+def select_resolved_records(filters: Filters) -> QuerySet[Occurrence]:
+    # The alarm that blocked the publishers has its own occurrence.
+    return filters.select_ended(Occurrence.objects.exclude(code=Code.PUBLISHERS_BLOCKED))
+
+
+def iter_resolved_problems(
+    rights: Rights, broker: Broker, vhost: str, records: QuerySet[Occurrence]
+) -> Iterator[Problem]:
+    """Yield the problems of a broker's ended records that the user may see, in order and without their owners."""
+    rows = iter_stored_problems(get_visibility(rights, broker.pk), broker.pk, ProblemSelection(vhost), records)
+    return (_build_resolved_problem(broker, *row) for row in rows)
+
+
+def list_ending_problems(listed: OpenProblems, filters: Filters) -> list[Problem]:
+    """Return the problems that were over after the period's start, but whose records are still open."""
+    return [problem for problem in listed.ending if _get_end_ms(problem) >= (filters.period.start_ms or 0)]
 
 
 def _get_end_ms(problem: Problem) -> float:

@@ -1,12 +1,10 @@
-// Access reviews: the button that fills in a stricter pattern, and the report's print button.
+// Access reviews: the button that fills in a stricter pattern.
+
+import "../core/print.js";
 
 document.addEventListener("click", ({ target }) => {
-  const button = target.closest?.("[data-fill], [data-print]");
+  const button = target.closest?.("[data-fill]");
   if (!button) return;
-  if ("print" in button.dataset) {
-    print();
-    return;
-  }
   const input = document.getElementById(button.dataset.fill);
   input.value = button.dataset.value;
   input.dispatchEvent(new Event("input", { bubbles: true }));

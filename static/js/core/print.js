@@ -1,0 +1,5 @@
+// The print button of a report.
+
+document.addEventListener("click", ({ target }) => {
+  if (target.closest?.("[data-print]")) print();
+});
