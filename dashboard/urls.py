@@ -19,6 +19,7 @@ from dashboard.operations import urls as operations
 from dashboard.overview import urls as overview
 from dashboard.problems import urls as problems
 from dashboard.queues import urls as queues
+from dashboard.reports import urls as reports
 from dashboard.setup import urls as setup
 from dashboard.shell import urls as shell
 from dashboard.teams import urls as teams
@@ -42,6 +43,7 @@ _pages = [
     *overview.urlpatterns,
     *problems.urlpatterns,
     *queues.urlpatterns,
+    *reports.urlpatterns,
     *setup.urlpatterns,
     *shell.urlpatterns,
     *teams.urlpatterns,

@@ -11,6 +11,7 @@ from dashboard.common.links.menu_pages import (
     OPEN_PROBLEMS,
     PROBLEM_HISTORY,
     RECOMMENDATIONS,
+    REPLAYS,
     TIMELINE,
     Page,
     Part,
@@ -53,9 +54,8 @@ OVERVIEW = Section(
     "Overview",
     "home",
     "o",
-    (Page("Overview", "fleet", "broker", keeps_filters=True), TIMELINE),
+    (Page("Overview", "fleet", "broker", keeps_filters=True),),
     on_phone=True,
-    own_tabs=True,
     manual="guides/monitor/overview.html",
 )
 SILENCES = Page(
@@ -68,13 +68,6 @@ PROBLEMS = Section(
     (OPEN_PROBLEMS, SILENCES, PROBLEM_HISTORY, RECOMMENDATIONS),
     on_phone=True,
     manual="guides/monitor/problems.html",
-)
-REPLAYS = Page(
-    "Replays",
-    "replays",
-    "broker_replays",
-    ("replay*",),
-    manual="guides/dead-letters.html#replay-the-messages",
 )
 DEAD_LETTERS = Section(
     "Dead letters",
@@ -140,6 +133,12 @@ SETTINGS = Section(
 SECTIONS = (
     OVERVIEW,
     PROBLEMS,
+    Section(
+        "Timeline",
+        "clock",
+        "l",
+        (TIMELINE, Page("Report", "report", "broker_report", keeps_filters=True, manual="guides/monitor/report.html")),
+    ),
     Section("Alert rules", "threshold", "r", (ALERT_RULES,), manual="guides/alerts.html"),
     Section(
         "Queues",

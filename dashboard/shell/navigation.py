@@ -19,7 +19,7 @@ from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.charts.queries.scope import parse_page_scope
 from dashboard.cluster.queries.collector.page import STATES
-from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS, Page, Part
+from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS, REPLAYS, Page, Part
 from dashboard.common.metrics.data_age import (
     StaleDataWarning,
     build_stale_data_warning,
@@ -234,7 +234,7 @@ class Navigation:
         if page is menu.SILENCES:
             brokers = {broker_id: self._rows[broker_id] for broker_id in self._broker_ids}
             return formats.format_count(count_silenced_rows(self.rights, brokers, self.scope.vhost))
-        return describe_active_replays(self.rights) if page is menu.REPLAYS else ""
+        return describe_active_replays(self.rights) if page is REPLAYS else ""
 
     @cached_property
     def all_page_links(self) -> list[Link]:

@@ -19,8 +19,8 @@ from tests.support.warren.pages import Page, read_html, signed_in
 pytestmark = pytest.mark.django_db
 
 SIDEBAR = [
-    *("Overview", "Problems", "Alert rules", "Queues", "Exchanges", "Connections", "Dead letters", "Topology"),
-    *("Access", "Dashboards", "Cluster", "Settings"),
+    *("Overview", "Problems", "Timeline", "Alert rules", "Queues", "Exchanges", "Connections", "Dead letters"),
+    *("Topology", "Access", "Dashboards", "Cluster", "Settings"),
 ]
 
 
@@ -53,6 +53,8 @@ def test_sidebar_marks_the_current_section():
         "alert_channel_new": "Settings",
         "alert_rule": "Alert rules",
         "recommendations": "Problems",
+        "timeline": "Timeline",
+        "broker_report": "Timeline",
         "archive": "Dead letters",
         "replay_selection": "Dead letters",
         "shovels": "Topology",

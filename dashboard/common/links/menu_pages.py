@@ -96,3 +96,10 @@ RECOMMENDATIONS = Page(
     manual="guides/monitor/problems.html#review-recommendations",
 )
 ALERT_RULES = Page("Alert rules", "alert_rules", "broker_alert_rules", ("alert_rule*", "alert_templates"))
+REPLAYS = Page(
+    "Replays",
+    "replays",
+    "broker_replays",
+    ("replay*",),
+    manual="guides/dead-letters.html#replay-the-messages",
+)

@@ -158,7 +158,7 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
     rights = get_api_rights(request)
     problems, listed = _select_problems(rights, query)
     rows = build_problem_rows(rights, problems.facts, [(one,) for one in listed[query.page_slice]], clock.now_ms())
-    page = build_page(request, query, [_serialize_problem(row) for row in rows], len(listed))
+    page = build_page(request, query, [serialize_problem(row) for row in rows], len(listed))
     return page | {"failed_checks": sorted({name for names in problems.failed_checks.values() for name in names})}
 
 
@@ -219,7 +219,7 @@ def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAd
     row = build_single_row(rights, problem, now)
     details = build_problem_details(rights, row, now)
     return ProblemWithAdvice(
-        **dict(_serialize_problem(row)), advice=details.advice, notifications=list(details.notifications)
+        **dict(serialize_problem(row)), advice=details.advice, notifications=list(details.notifications)
     )
 
 
@@ -317,7 +317,7 @@ def _serialize_incident(incident: Incident) -> IncidentItem:
     )
 
 
-def _serialize_problem(row: ProblemRow) -> ProblemItem:
+def serialize_problem(row: ProblemRow) -> ProblemItem:
     problem, acknowledgment = row.problem, row.acknowledgment
     fault, team = problem.fault, problem.team
     finding = problem.finding

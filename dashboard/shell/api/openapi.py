@@ -49,8 +49,9 @@ def build_openapi_document(api: NinjaAPI) -> dict[str, Any]:
             for parameter in operation["parameters"]:
                 if (parameter["in"], parameter["name"]) == ("path", "broker_id"):
                     parameter |= {"schema": deepcopy(ID_OR_NAME), "description": "The broker's ID or name."}
-            # A POST body can also name an object, such as an annotation's broker.
-            names = "{" in path or method == "post"
+            # A POST body or a query parameter can also name an object, such as an annotation's broker.
+            parameters = {parameter["name"] for parameter in operation["parameters"]}
+            names = "{" in path or method == "post" or "broker_id" in parameters
             statuses = {*_ALWAYS, *(_OF_AN_OBJECT if names else ()), *(() if method == "get" else _OF_A_CHANGE)}
             operation["responses"] = {str(status): answer for status, answer in operation["responses"].items()}
             for status in sorted(statuses):

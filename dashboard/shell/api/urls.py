@@ -43,6 +43,7 @@ from dashboard.operations.api import operations, policies
 from dashboard.problems.api import expectations, group_resolution, system_problems
 from dashboard.problems.api import problems as problem_list
 from dashboard.queues.api import queues
+from dashboard.reports.api import router as reports_router
 from dashboard.shell.api import openapi
 from dashboard.shell.api.error_handlers import install_error_handlers
 from dashboard.shell.list_registry import LISTS
@@ -78,6 +79,7 @@ def build_api() -> NinjaAPI:
         series_metrics.router,
         annotations_router,
         timeline.router,
+        reports_router,
         auto_scans.router,
         storage.router,
         probe.router,

@@ -93,10 +93,10 @@ def list_timeline_events(request: HttpRequest, query: Query[TimelineQuery]) -> T
     params = request.GET.copy()
     params["before"] = str(timeline.older)
     next_url = f"{request.path}?{params.urlencode()}" if timeline.older else None
-    return TimelinePage(items=[_serialize_event(event) for event in timeline.events], next=next_url)
+    return TimelinePage(items=[serialize_event(event) for event in timeline.events], next=next_url)
 
 
-def _serialize_event(event: Event) -> TimelineEvent:
+def serialize_event(event: Event) -> TimelineEvent:
     return TimelineEvent(
         id=str(event.position),
         at=format_timestamp(event.at_ms) or "",

@@ -44,6 +44,10 @@ class ReplayRow:
         )
 
     @property
+    def state_label(self) -> str:
+        return get_state_badge(self.replay)[0]
+
+    @property
     def key(self) -> str:
         """The prefix that identifies this row's values in live updates."""
         return f"r.{self.replay.job.pk}"
@@ -99,16 +103,19 @@ def build_replay_list(
     """Return a page of the replays that the user can see, newest first, optionally for one broker or vhost."""
     limit = min(number * PAGE_SIZE + 1, sys.maxsize)
     ids = list_visible_replay_ids(rights, which=_FILTERS.get(show), broker_id=broker_id, vhost=vhost, limit=limit)
-    listed = load_replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
-    rows = tuple(
-        ReplayRow(replay, _list_warning_badges(replay), formats.to_datetime(replay.job.created_ms, zone))
-        for replay in listed
-    )
+    rows = build_replay_rows(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE], zone)
     cells: Cells = {}
     for row in rows:
         cells |= _build_live_row_values(row)
     some = bool(ids or list_visible_replay_ids(rights, broker_id=broker_id, vhost=vhost, limit=1))
     return ReplayList(show, rows, len(ids) > number * PAGE_SIZE, some, number, cells, broker_id, vhost)
+
+
+def build_replay_rows(rights: Rights, ids: list[int], zone: dt.tzinfo) -> tuple[ReplayRow, ...]:
+    return tuple(
+        ReplayRow(replay, _list_warning_badges(replay), formats.to_datetime(replay.job.created_ms, zone))
+        for replay in load_replays(rights, ids)
+    )
 
 
 def _list_warning_badges(replay: Replay) -> tuple[tuple[str, str], ...]:

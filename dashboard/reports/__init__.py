@@ -1,0 +1,1 @@
+"""The report for a period: problems, replays, access changes and capacity."""
