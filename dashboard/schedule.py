@@ -221,6 +221,13 @@ TASKS = (
         brokers="brokers.jobs.periodic.status.list_broker_ids",
         queue=QUEUE,
     ),
+    PeriodicTask(
+        label="Weekly reports",
+        run="dashboard.reports.weekly.queue_weekly_reports",
+        interval_s=3600,
+        limit_s=900,
+        queue=QUEUE,
+    ),
     _cleanup(
         label="Upload cleanup",
         run="brokers.topology.definition_uploads.delete_expired_uploads",

@@ -340,6 +340,6 @@ def _record_channel_status(notification: Notification, receipt: DeliveryResult, 
         # A channel that accepts everything else would otherwise be reported as failing and recovered all day.
         channel = channel.exclude(failing_since_ms=None)
     channel.update(last_ms=now, last_error=receipt.detail)
-    # A failed test loses no alert, and the user who sent it sees the error.
-    if notification.kind != Notification.Kind.TEST:
+    # A failed test or report loses no alert, so it must not notify anyone.
+    if notification.kind not in {Notification.Kind.TEST, Notification.Kind.REPORT}:
         channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)

@@ -9,7 +9,7 @@ from brokers.alerts.models.rules import (
     Rule,
 )
 from brokers.alerts.models.alerts import AlertPhase, OPEN, Alert, Change, Watch
-from brokers.alerts.models.notifications import Channel, Notification, Hold, Recipient, Attempt, PublicUrl
+from brokers.alerts.models.notifications import Channel, Notification, Hold, Recipient, Attempt, PublicUrl, WeeklyReport
 # isort: on
 
 __all__ = [
@@ -28,4 +28,5 @@ __all__ = [
     "Recipient",
     "Rule",
     "Watch",
+    "WeeklyReport",
 ]

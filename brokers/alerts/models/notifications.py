@@ -14,6 +14,14 @@ from brokers.findings.faults import parse_failure_group_id
 from brokers.registry.models import Broker
 
 
+class WeeklyReport(models.TextChoices):
+    """Which report's summary a channel gets every week."""
+
+    OFF = "off", "Off"
+    TEAMS = "teams", "For each team that notifies this channel"
+    ALL = "all", "For all brokers and teams"
+
+
 class Channel(models.Model):
     """A destination for notifications. Its settings are encrypted because they contain secrets."""
 
@@ -27,6 +35,9 @@ class Channel(models.Model):
     problems = models.BooleanField(default=False, db_default=False)
     # Notifications about failure groups include the masked exception.
     message_text = models.BooleanField(default=False, db_default=False)
+    weekly_report = models.CharField(
+        max_length=10, choices=WeeklyReport.choices, default=WeeklyReport.OFF.value, db_default=WeeklyReport.OFF.value
+    )
     # The minimum severity to send.
     least = models.CharField(max_length=10, choices=ALERT_SEVERITIES, default=Severity.NOTICE.value)
     changed_ms = models.BigIntegerField()
@@ -61,6 +72,7 @@ class Notification(models.Model):
         RESOLVED = "resolved"
         TEST = "test"
         CHANNEL = "channel"  # another channel keeps failing
+        REPORT = "report"
 
     class Outcome(models.TextChoices):
         """The delivery status."""

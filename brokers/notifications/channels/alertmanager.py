@@ -77,6 +77,10 @@ class Alertmanager(Settings, frozen=True, kw_only=True):
         }
 
     @override
+    def is_pager(self) -> bool:
+        return True
+
+    @override
     def get_destination_of_secrets(self) -> Hashable:
         return frozenset(map(get_url_origin, self.urls)), self.ca_pem
 

@@ -79,6 +79,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         """Return the error message of each field, which is empty if the field is valid."""
         raise NotImplementedError
 
+    def is_pager(self) -> bool:
+        """Return whether the receiver can page someone for any message, whatever its severity."""
+        return False
+
     def get_deprecation_warning(self) -> str:
         """Return a warning if the receiver is being retired, and what to use instead."""
         return ""

@@ -7,9 +7,9 @@ from cryptography.fernet import InvalidToken
 from django.db import IntegrityError, transaction
 from django.db.models import F
 
-from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient, Rule
+from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient, Rule, WeeklyReport
 from brokers.core import clock
-from brokers.core.severity import ALERT_SEVERITIES
+from brokers.core.severity import ALERT_SEVERITIES, Severity
 from brokers.notifications.channels.base import DeliveryError, Settings
 from brokers.notifications.channels.form import FormError, parse_settings, redact_settings
 from brokers.notifications.channels.kinds import KINDS
@@ -43,6 +43,7 @@ def update_channel(
     """
     problems: dict[str, str] = {}
     old_name = channel.name
+    old_report = channel.weekly_report
     for name, value in columns.items():
         setattr(channel, name, value.strip() if isinstance(value, str) else value)
     if not channel.name or not channel.name.isprintable() or len(channel.name) > _NAME_MOST:
@@ -51,7 +52,7 @@ def update_channel(
         problems["least"] = f"Enter one of {', '.join(ALERT_SEVERITIES)}."
     if settings is not None:
         problems |= _apply_settings(channel, settings)
-    if problems:
+    if problems := problems or _check_weekly_report(channel):
         raise FormError(problems)
     channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]
     try:
@@ -62,6 +63,10 @@ def update_channel(
                 _rename_channel_in_rules(old_name, channel.name)
             if not channel.enabled:
                 _abandon_pending_notifications(channel)
+            if channel.weekly_report != old_report:
+                # The channel may have become a pager or a team's channel while a report was waiting for a retry.
+                waiting = channel.notifications.filter(kind=Notification.Kind.REPORT, next_try_ms__isnull=False)
+                waiting.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
             # The edit may have fixed the channel.
             channel.notifications.filter(outcome=Notification.Outcome.DUE).update(next_try_ms=channel.changed_ms)
     except IntegrityError:
@@ -184,6 +189,16 @@ def _abandon_pending_notifications(channel: Channel) -> None:
     ends = Notification.objects.filter(channel=channel, kind=Notification.Kind.RESOLVED, next_try_ms__isnull=False)
     ends.update(next_try_ms=None)
     requeue_undelivered_alerts(channel.pk)
+
+
+def _check_weekly_report(channel: Channel) -> dict[str, str]:
+    if channel.weekly_report not in WeeklyReport.values:
+        return {"weekly_report": f"Enter one of {', '.join(WeeklyReport.values)}."}
+    settings = try_decrypting_settings(channel)
+    can_page = channel.least == Severity.CRITICAL or (settings is not None and settings.is_pager())
+    if can_page and channel.weekly_report != WeeklyReport.OFF:
+        return {"weekly_report": "A report must not page anyone, so pagers and critical-only channels can’t get it."}
+    return {}
 
 
 def _rename_channel_in_rules(before: str, now: str) -> None:

@@ -16,7 +16,7 @@ from dashboard.accounts.audit import HIDDEN, ActionRefusedError, Actor, AuditedA
 from dashboard.accounts.rights import Role
 
 _NAMED = 5
-_AUDITED_COLUMNS = ("name", "enabled", "fallback", "least", "problems", "message_text")
+_AUDITED_COLUMNS = ("name", "enabled", "fallback", "least", "problems", "message_text", "weekly_report")
 
 
 def save_channel(

@@ -5,7 +5,7 @@ from typing import Any, Literal, cast
 from ninja import Schema
 from pydantic import Field
 
-from brokers.alerts.models import Alert, AlertPhase, Channel, Rule
+from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, WeeklyReport
 from brokers.alerts.rules.document import RuleDocument, RuleSeverity, rule_to_document
 from brokers.alerts.rules.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.alerts.text import words
@@ -158,6 +158,7 @@ class ChannelItem(Schema):
     )
     problems: bool = Field(description="The channel also gets the problems that Warren detects without a rule.")
     message_text: bool = Field(description="Notifications about failure groups include the masked exception.")
+    weekly_report: WeeklyReport
     least: RuleSeverity = Field(description="The minimum severity to notify.")
     last_at: Moment | None = Field(description="The time of the last delivery attempt.")
     last_error: str = Field(description="The error from the last attempt or check. Empty if it succeeded.")
@@ -180,6 +181,7 @@ class NewChannel(StrictSchema):
     fallback: bool | None = Field(None, description="Defaults to true for the first channel.")
     problems: bool | None = Field(None, description="Defaults to true, unless it is false for all existing channels.")
     message_text: bool = False
+    weekly_report: WeeklyReport = WeeklyReport.OFF
     least: RuleSeverity = Severity.NOTICE
 
 
@@ -192,6 +194,7 @@ class ChannelChange(StrictSchema):
     fallback: bool | None = None
     problems: bool | None = None
     message_text: bool | None = None
+    weekly_report: WeeklyReport | None = None
     least: RuleSeverity | None = None
 
 
@@ -295,6 +298,7 @@ def serialize_channel(channel: Channel) -> ChannelItem:
         fallback=channel.fallback,
         problems=channel.problems,
         message_text=channel.message_text,
+        weekly_report=WeeklyReport(channel.weekly_report),
         least=Severity(channel.least),
         last_at=format_timestamp(channel.last_ms),
         last_error=channel.last_error,

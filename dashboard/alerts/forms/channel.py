@@ -7,7 +7,7 @@ from typing import Any
 from django import forms
 from django.http import QueryDict
 
-from brokers.alerts.models import Channel
+from brokers.alerts.models import Channel, WeeklyReport
 from brokers.core.severity import Severity
 from brokers.notifications.channels.base import Settings
 from brokers.notifications.channels.form import Field, FormError, list_form_fields, parse_settings
@@ -32,6 +32,11 @@ class ChannelForm(Form):
 
     name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
     least = fields.OpenChoice("Severities", choices=_LEAST)
+    weekly_report = fields.OpenChoice(
+        "Weekly report",
+        "A summary of the previous week, sent on Mondays (UTC). Don’t use it if the receiver pages for every message.",
+        choices=WeeklyReport.choices,
+    )
     problems = fields.Checkbox(
         "Send problem notifications",
         "Includes what Warren detects without a rule, such as failing consumers, if this is a team’s channel or a "
@@ -74,6 +79,7 @@ class ChannelForm(Form):
         data, settings = self.cleaned_data, self._get_settings()
         columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
         columns["least"] = data["least"] or Severity.NOTICE
+        columns["weekly_report"] = data["weekly_report"] or WeeklyReport.OFF
         try:
             self.channel = acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
         except FormError as error:

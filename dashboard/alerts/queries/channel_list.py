@@ -6,7 +6,7 @@ from itertools import chain
 
 from django.db.models import Count
 
-from brokers.alerts.models import Channel, Notification, Rule
+from brokers.alerts.models import Channel, Notification, Rule, WeeklyReport
 from brokers.core.text import formats
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import describe_channel_destination, get_deprecation_warning
@@ -53,7 +53,9 @@ def list_channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
                 icon=icon,
                 says=says,
                 waiting=waiting.get(channel.pk, 0),
-                is_unused=not channel.fallback and channel.name not in selected,
+                is_unused=not (
+                    channel.fallback or channel.name in selected or channel.weekly_report == WeeklyReport.ALL
+                ),
                 deprecation=get_deprecation_warning(channel),
             )
         )

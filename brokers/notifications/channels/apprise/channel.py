@@ -15,6 +15,7 @@ from brokers.notifications.channels.apprise.services import (
     build_apprise_client,
     find_service_origin,
     get_service_scheme,
+    is_pager,
 )
 from brokers.notifications.channels.apprise.transport import send_with_apprise
 from brokers.notifications.channels.base import DeliveryError, Settings
@@ -54,6 +55,11 @@ class Service(Settings, frozen=True, kw_only=True):
         if build_apprise_client(self.url) is None:
             return {"url": f"This {self.describe()} URL is incomplete. Copy the whole URL, including its tokens."}
         return {}
+
+    @override
+    def is_pager(self) -> bool:
+        # Pushover tracks no incidents, but its URL can set an emergency priority.
+        return is_pager(self.url) or get_service_scheme(self.url) == "pover"
 
     @override
     def get_deprecation_warning(self) -> str:
