@@ -122,6 +122,19 @@ def test_actions_depend_on_role_and_queue_type() -> None:
     assert offered(viewer, "orders") == set()
 
 
+def test_rare_actions_are_only_on_the_settings_tab() -> None:
+    shop = polled("shop", ("mine", "orders"))
+    admin, viewer = signed_in(make_user("a", Role.ADMINISTRATOR)), signed_in(make_user("v", Role.VIEWER))
+    rare = ["Edit queue profile…", "Set pace…", "Dead-letter detection…", "Message protocol…"]
+
+    def offered(client: Client, part: str) -> list[str]:
+        html = client.get(address(shop, part=part)).text
+        return [label for label in rare if label in html]
+
+    assert offered(admin, "queue/settings") == rare
+    assert offered(admin, "queue") == offered(viewer, "queue/settings") == []
+
+
 def test_dead_letters_of_unrelated_queues_are_not_counted() -> None:
     shop = make_broker()
     source = QueueDetail(type="classic", arguments={"x-dead-letter-exchange": "dlx"})

@@ -28,7 +28,7 @@ _RISKS: dict[str, str] = {
     RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",
     RiskCode.PROTOCOL: (
         "Messages were held back because their consumer might not get the same message. Answer under Message protocol "
-        "in the queue’s menu (`PUT …/protocol` in the API), and start again."
+        "on the queue’s Settings tab (`PUT …/protocol` in the API), and start again."
     ),
 }
 
