@@ -137,6 +137,8 @@ class Library:
     delay_queues: str = ""
     # A regular expression for the queues and exchanges that delay messages for a whole vhost.
     shared_delays: str = ""
+    # Name patterns for the queues that the library declares for its own use, and that are usually empty.
+    helper_queues: tuple[str, ...] = ()
 
     # The permissions that clients need on error paths and on request. Yields nothing for another library's clients.
     list_needs: Callable[[ClientTraits], Iterable[LibraryNeed]] | None = None

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Collection, Mapping
+from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final
 
@@ -79,6 +80,7 @@ _FIRST_FIELDS: Final = frozenset(name for library in LIBRARIES for name in libra
 _PREFIXES: Final = [re.escape(prefix) for library in LIBRARIES for prefix in library.body_prefixes]
 # Matches the start of a body that a library may have written. The cost doesn't depend on the body's size.
 LIBRARY_BODY: Final = re.compile(rb'\{\s*"(%b)"|(%b)' % ("|".join(_FIRST_FIELDS).encode(), b"|".join(_PREFIXES)))
+_HELPER_QUEUES: Final = tuple(pattern for library in LIBRARIES for pattern in library.helper_queues)
 _RETRY_QUEUES: Final = "|".join(library.retry_queues for library in LIBRARIES if library.retry_queues)
 _DELAY_QUEUE: Final = re.compile(
     "|".join(
@@ -148,6 +150,12 @@ def find_retry_queues(queue: str, names: Collection[str]) -> list[str]:
 def is_delay_queue(name: str) -> bool:
     """Return whether a library uses a queue with this name to delay messages."""
     return _DELAY_QUEUE.fullmatch(name) is not None
+
+
+@lru_cache(maxsize=32_768)
+def find_helper_pattern(name: str) -> str | None:
+    """Return the pattern, such as `celery_delayed_*`, if a library declares a queue with this name for its own use."""
+    return next((pattern for pattern in _HELPER_QUEUES if fnmatchcase(name, pattern)), None)
 
 
 def derive_work_queue_name(error_queue: str) -> str:

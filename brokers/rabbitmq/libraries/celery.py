@@ -55,6 +55,7 @@ LIBRARY: Final = Library(
     restore=_reset_retries,
     retry_queues=r"celery_delayed_\d+",
     shared_delays=r"celery_delayed_(\d+|delivery)",
+    helper_queues=("celery_delayed_*", "celeryev.*", "*.celery.pidbox"),
     list_needs=_list_needs,
     sends_only_to_peers=True,
     binds_targets=True,

@@ -54,6 +54,7 @@ LIBRARY: Final = Library(
     restore=_reset_retries,
     error_queue_suffixes=(".XQ",),
     retry_queues=r"{queue}\.DQ",
+    helper_queues=("*.DQ",),
     drops_headers=True,
     id_field="message_id",
     list_needs=_list_needs,

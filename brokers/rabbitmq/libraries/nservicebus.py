@@ -40,5 +40,6 @@ LIBRARY: Final = Library(
     ),
     retry_queues=r"nsb\.(v2\.)?delay-level-\d+",
     shared_delays=r"nsb\.(v2\.)?delay-(level-\d+|delivery)",
+    helper_queues=("nsb.*delay-level-*",),
     list_needs=_list_needs,
 )

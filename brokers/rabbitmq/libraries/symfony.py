@@ -188,5 +188,6 @@ LIBRARY: Final = Library(
     restore=_remove_failure_stamps,
     retry_queues=r"delay_.*_{queue}_\d+_retry",
     delay_queues=r"delay_.*_\d+_delay",
+    helper_queues=("delay_*_retry", "delay_*_delay"),
     list_needs=_list_needs,
 )

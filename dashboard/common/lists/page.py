@@ -241,6 +241,7 @@ class ListPage[Q: ListQuery]:
             self.page,
             self.selection.name_error,
             *self.selection.errors,
+            [(pattern, len(rows)) for pattern, rows in self.selection.collapsed.items()],
             self.stale,
             self.beside,
             [facts.id for facts in self.stale_brokers],

@@ -61,8 +61,9 @@ def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
     selection = run_query_once_per_batch(
         ("selection", scope, first_page), lambda: listing.filter_and_sort_rows(rows, query)
     )
-    page, pages = compute_page_number_and_count(len(selection.ordered), query)
-    chosen = selection.ordered[(page - 1) * query.page_size : page * query.page_size]
+    shown = selection.shown
+    page, pages = compute_page_number_and_count(len(shown), query)
+    chosen = shown[(page - 1) * query.page_size : page * query.page_size]
     why_unknown = listing.explain_why_list_is_incomplete(rows)
     under = [column for column in listing.columns if column.under]
     beside, cells = listing.get_extra_page_context(rights, all_facts, broker, now_ms, query)
@@ -78,7 +79,7 @@ def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
             for name, number in selection.counts.items()
         },
         "page.total": Cell(text=listing.format_count_with_noun(total)),
-        "page.range": Cell(text=_format_row_range(page, query.page_size, len(selection.ordered))),
+        "page.range": Cell(text=_format_row_range(page, query.page_size, len(shown))),
         **_build_data_age_cells(all_facts, broker),
     }
     marks = {facts.id: facts for facts in all_facts} if several else {}

@@ -25,6 +25,12 @@ class Selection:
     counts: Mapping[str, int] = field(default_factory=dict)
     name_error: str = ""
     errors: Mapping[str, str] = field(default_factory=dict)
+    # By name pattern, the matching rows that a page shows only as a count. Exports and the API list them.
+    collapsed: Mapping[str, Indices] = field(default_factory=dict)
+
+    @property
+    def shown(self) -> Indices:
+        return self.ordered[~np.isin(self.ordered, [row for rows in self.collapsed.values() for row in rows])]
 
 
 def compute_sort_order(primary: Floats, ties: Sequence[NDArray[Any]], *, descending: bool) -> Indices:

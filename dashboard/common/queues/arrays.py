@@ -19,6 +19,7 @@ from brokers.metrics.series.collected import include_collected
 from brokers.metrics.series.current import compute_total_messages
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import STOCKS, Kind
+from brokers.rabbitmq.libraries.catalog import find_helper_pattern
 from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.registry.selection import NameSelection, is_work_queue
@@ -155,11 +156,12 @@ def build_queue_attribute_columns(
     To save time, pass the previous result as `before`. Its name and vhost columns are reused if they have not changed.
     """
     if before is not None and _has_same_queue_names(before.objects, objects):
-        names = {key: before.texts[key] for key in ("name", "vhost")}
+        names = {key: before.texts[key] for key in ("name", "vhost", "helper")}
     else:
         names = {
             "name": build_text_column([queue.name for queue in objects]),
             "vhost": build_text_column([queue.vhost for queue in objects]),
+            "helper": build_text_column([find_helper_pattern(queue.name) for queue in objects]),
         }
     each = [_decode_queue_attributes(queue.detail) for queue in objects]
     return QueueAttributeColumns(
@@ -332,7 +334,7 @@ class QueueRows:
         return self._texts[name]
 
     def get_text_column(self, name: str) -> TextColumn:
-        """Return the text column with this name, which must be "broker" or one of the names in `TEXTS`.
+        """Return the text column with this name, which must be "broker", "helper" or one of the names in `TEXTS`.
 
         The node column has values only if the user can see the whole broker.
         """

@@ -13,6 +13,7 @@ from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.slots import KnownObject
 from brokers.status.details import get_queue_traits
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.queues.arrays import get_queue_attribute_columns
 
 CHARTED = 3
 DEPTH, LAG = "ready", "time_lag"
@@ -70,14 +71,16 @@ class TopQueues:
 def rank_top_queues(all_facts: Sequence[VisibleBrokerState], now_ms: int) -> TopQueues:
     """Return the queues with the most messages and the queues with the highest consumer lag.
 
-    Both rankings skip dead-letter queues. The depth ranking also skips streams, and the lag ranking skips delay queues
-    and Warren's own.
+    Both rankings skip dead-letter queues and a library's empty helper queues. The depth ranking also skips streams, and
+    the lag ranking skips delay queues and Warren's own.
     """
     depths, lags = [], []
     for facts in all_facts:
         if (snapshot := facts.snapshot) is not None:
             table = snapshot.table(Kind.QUEUE)
             counts = _compute_ranking_eligibility_masks(snapshot)
+            is_helper = get_queue_attribute_columns(facts.id, table).texts["helper"].codes >= 0
+            counts = counts & ~(is_helper & (table.get_metric_values(DEPTH) == 0))
             if not facts.sees_all_vhosts:
                 names = {vhost.name for vhost in facts.vhosts}
                 counts = counts & np.array([queue.vhost in names for queue in table.objects], dtype=np.bool_)

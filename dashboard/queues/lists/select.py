@@ -12,7 +12,8 @@ from brokers.teams.document import NO_TEAM
 from dashboard.common.lists.selection import Selection, compute_sort_order
 from dashboard.common.queues.arrays import Flags, Indices, QueueRows, TextColumn
 from dashboard.common.queues.owners import get_owner_column
-from dashboard.common.queues.states import flag_queues_in_state
+from dashboard.common.queues.state_names import State
+from dashboard.common.queues.states import flag_queues_in_state, get_state_rank, get_state_ranks
 from dashboard.queues.lists.columns import COLUMNS
 from dashboard.queues.lists.query import LONGEST_PATTERNS, QueuesQuery
 
@@ -20,6 +21,9 @@ from dashboard.queues.lists.query import LONGEST_PATTERNS, QueuesQuery
 _EXPRESSION_LONGEST = 250
 _EXPRESSION_MEMORY = 1 << 20
 _EXPRESSION_SECONDS = 0.25
+_FEWEST_COLLAPSED = 3
+# The list keeps its rows before the first rates arrive, and while the broker is down.
+_QUIET_RANKS = [get_state_rank(state) or 0 for state in (State.IDLE, State.NEW, State.STALE)]
 _TOO_LONG = f"A list of names can have at most {LONGEST_PATTERNS:,} characters. Use * to match many names."
 
 
@@ -54,7 +58,18 @@ def filter_and_sort_queues(rows: QueueRows, query: QueuesQuery) -> Selection:
     for name, flags in quick.items():
         if getattr(query, name):
             kept &= flags
-    return Selection(sort_queues(rows, np.flatnonzero(kept), query), counts, error, dict.fromkeys(too_long, _TOO_LONG))
+    ordered = sort_queues(rows, np.flatnonzero(kept), query)
+    collapsed = {} if query.has_filters else _group_idle_helpers(rows, kept)
+    return Selection(ordered, counts, error, dict.fromkeys(too_long, _TOO_LONG), collapsed)
+
+
+def _group_idle_helpers(rows: QueueRows, kept: Flags) -> dict[str, Indices]:
+    """Group a library's idle helper queues by pattern, unless that would save little or leave the list empty."""
+    helpers = rows.get_text_column("helper")
+    is_idle = kept & np.isin(get_state_ranks(rows), _QUIET_RANKS) & (rows.get_metric("total") == 0)
+    groups = {pattern: np.flatnonzero(is_idle & (helpers.codes == code)) for code, pattern in enumerate(helpers.values)}
+    groups = {pattern: group for pattern, group in groups.items() if len(group) >= _FEWEST_COLLAPSED}
+    return groups if sum(map(len, groups.values())) < kept.sum() else {}
 
 
 def build_quick_filter_masks(rows: QueueRows) -> dict[str, Flags]:
