@@ -16,7 +16,7 @@ from dashboard.problems.api.problems import ProblemItem, serialize_problem
 from dashboard.reports.queries.capacity import FORECAST_DAYS, TREND_DAYS, Peak
 from dashboard.reports.queries.problems import ReportedProblem
 from dashboard.reports.queries.report import build_report
-from dashboard.reports.queries.selection import MOST_ROWS, WEEK_MS, ReportSelection, limit_period
+from dashboard.reports.queries.selection import MOST_ROWS, ReportSelection, limit_period
 from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.timeline.api.timeline import TimelineEvent, serialize_event
 
@@ -78,7 +78,7 @@ def get_report(request: HttpRequest, query: Query[ReportQuery]) -> PeriodReport:
     from_ms = parse_timestamp_field("from", query.from_)
     start_ms, end_ms = limit_period(from_ms, parse_timestamp_field("to", query.to), now_ms)
     if from_ms is None:
-        start_ms = max(start_ms, end_ms - WEEK_MS)
+        start_ms = max(start_ms, end_ms - clock.WEEK_MS)
     if start_ms >= end_ms:
         raise ProblemError(422, errors={"from": "`from` must be in the past, and earlier than `to`."})
     report = build_report(ReportSelection(rights, start_ms, end_ms, query.broker_id, query.vhost, team), now_ms)

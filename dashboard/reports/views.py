@@ -38,16 +38,14 @@ def report_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespo
         period = replace(parse_period(_DEFAULT_RANGE, now_ms), problem=_IN_FUTURE)
     start_ms, end_ms = limit_period(period.start_ms, period.end_ms, now_ms)
     selection = ReportSelection(rights, start_ms, end_ms, broker_id, request.GET.get("vhost", ""), team)
-    owner = {"owner": selection.owner}
     context = {
         "report": build_report(selection, now_ms),
-        "selection": selection,
         "period": period,
         "broker": broker,
         "teams": teams.teams,
         "trend_days": TREND_DAYS,
-        "open_url": _build_url(OPEN_PROBLEMS, selection, owner),
-        "history_url": _build_url(PROBLEM_HISTORY, selection, owner | selection.period.query),
+        "open_url": _build_url(OPEN_PROBLEMS, selection, {"owner": selection.owner}),
+        "history_url": _build_url(PROBLEM_HISTORY, selection, {"owner": selection.owner} | selection.period.query),
         "access_url": _build_url(TIMELINE, selection, {"type": "access"} | selection.period.query),
         "replays_url": _build_url(REPLAYS, selection, {}),
     }

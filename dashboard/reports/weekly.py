@@ -19,7 +19,7 @@ from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.reports.queries.capacity import Peak
 from dashboard.reports.queries.problems import ReportedProblem
 from dashboard.reports.queries.report import Report, build_report
-from dashboard.reports.queries.selection import WEEK_MS, ReportSelection
+from dashboard.reports.queries.selection import ReportSelection
 
 # Anyone may read a channel, so it gets only what a viewer can see. That excludes access changes.
 _VIEWER = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
@@ -31,13 +31,13 @@ _MOST_PROBLEMS = 5
 def queue_weekly_reports() -> int:
     """Queue each summary that a channel hasn't been sent this week, and return how many there were."""
     now_ms = clock.now_ms()
-    monday_ms = now_ms - (now_ms - _FIRST_MONDAY_MS) % WEEK_MS
+    monday_ms = now_ms - (now_ms - _FIRST_MONDAY_MS) % clock.WEEK_MS
     queued = 0
     for team in (None, *Team.objects.order_by("name")):
         if not _select_waiting_channels(team, monday_ms).exists():
             continue
         with timezone.override(dt.UTC):
-            report = build_report(ReportSelection(_VIEWER, monday_ms - WEEK_MS, monday_ms, team=team), now_ms)
+            report = build_report(ReportSelection(_VIEWER, monday_ms - clock.WEEK_MS, monday_ms, team=team), now_ms)
             message = _build_summary(report, now_ms)
         with transaction.atomic():
             # After waiting for the locks, a new query sees what another worker has just queued.
@@ -53,19 +53,16 @@ def _select_waiting_channels(team: Team | None, monday_ms: int) -> QuerySet[Chan
     channels = Channel.objects.filter(enabled=True, weekly_report=WeeklyReport.TEAMS if team else WeeklyReport.ALL)
     if team:
         channels = channels.filter(name__in=team.notify)
-    sent = Notification.objects.filter(
-        kind=Notification.Kind.REPORT, created_ms__gte=monday_ms, team_id=team.pk if team else 0
-    )
-    return channels.exclude(pk__in=sent.values("channel"))
+    sent = Notification.objects.filter(kind=Notification.Kind.REPORT, created_ms__gte=monday_ms)
+    return channels.exclude(pk__in=sent.filter(team_id=team.pk if team else 0).values("channel"))
 
 
 def _build_summary(report: Report, now_ms: int) -> Message:
     selection = report.selection
     team = selection.team
-    problems = report.problems
     lines = [
-        f"Problems: {problems.resolved_count:,} resolved, {problems.open_count:,} still open",
-        *map(_describe_problem, problems.worst[:_MOST_PROBLEMS]),
+        f"Problems: {report.problems.resolved_count:,} resolved, {report.problems.open_count:,} still open",
+        *map(_describe_problem, report.problems.worst[:_MOST_PROBLEMS]),
         f"Replays: {report.replay_count:,}",
         # A team's channel gets nothing about the nodes, which all teams share.
         *_iter_capacity_lines(() if team else report.peaks),

@@ -130,15 +130,11 @@ SETTINGS = Section(
         Page("Audit log", "audit", manual="guides/secure/audit.html"),
     ),
 )
+REPORT = Page("Report", "report", "broker_report", keeps_filters=True)
 SECTIONS = (
     OVERVIEW,
     PROBLEMS,
-    Section(
-        "Timeline",
-        "clock",
-        "l",
-        (TIMELINE, Page("Report", "report", "broker_report", keeps_filters=True, manual="guides/monitor/report.html")),
-    ),
+    Section("Timeline", "clock", "l", (TIMELINE, REPORT), manual="guides/monitor/timeline.html#report-on-a-period"),
     Section("Alert rules", "threshold", "r", (ALERT_RULES,), manual="guides/alerts.html"),
     Section(
         "Queues",

@@ -75,7 +75,7 @@ def test_figures_equal_those_on_the_linked_pages(scene, reader, days):
     assert report.replays
     for row in report.replays:
         assert (row.sent_count_text, row.needs) == (replays[row.key].sent_count_text, replays[row.key].needs)
-        assert row.state_label in Page.open(client, f"/replays/{row.replay.job.pk}").text
+        assert row.replay.result.headline in Page.open(client, f"/replays/{row.replay.job.pk}").text
 
     events = [event for _, day in client.get(context["access_url"]).context["timeline_days"] for event in day]
     assert report.access_changes == [event for event in events if reader != "team" or event.vhost == "blue"] != []

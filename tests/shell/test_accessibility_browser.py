@@ -29,6 +29,8 @@ PAGES = (
     "/dead-letters",
     "/archive",
     "/replays",
+    "/timeline",
+    "/report",
     "/charts",
     "/dashboards",
     "/dashboards/cluster-health",

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.browser
 PAGES = (
     "/",
     "/queues",
+    "/report",
     "/find?q=shop",
     "/brokers/1",
     "/brokers/1/queues",

@@ -28,6 +28,8 @@ PAGES = (
     "/dead-letters",
     "/archive",
     "/replays",
+    "/timeline",
+    "/report",
     "/settings/brokers",
     "/settings/brokers/add",
     "/settings/brokers/{id}",

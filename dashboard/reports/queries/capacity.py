@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import numpy as np
 from django.db.models import Q
 
-from brokers.core.clock import DAY_MS
+from brokers.core.clock import DAY_MS, WEEK_MS
 from brokers.core.text import formats
 from brokers.detection.detectors.limits.state import Resource, Scope
 from brokers.metrics.read import Series
@@ -18,7 +18,7 @@ from dashboard.charts.queries.series import ChartTarget, read_series_with_rounde
 from dashboard.cluster.queries.limits import list_limits
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.time_range.window import build_fixed_window
-from dashboard.reports.queries.selection import WEEK_MS, ReportSelection
+from dashboard.reports.queries.selection import ReportSelection
 
 # Whole weeks, so that weekdays and weekends count equally.
 TREND_DAYS = 28

@@ -85,18 +85,12 @@ def _list_team_vhosts(selection: ReportSelection, listed: OpenProblems) -> set[t
 
 def _list_replay_ids(selection: ReportSelection, listed: OpenProblems) -> list[int]:
     """A replay belongs to the team that owns its source queue."""
-    in_period = Q(created_ms__range=(selection.start_ms, selection.end_ms))
-    ids = list_visible_replay_ids(
-        selection.rights, which=in_period, broker_id=selection.broker_id, vhost=selection.vhost
-    )
+    which = Q(created_ms__range=(selection.start_ms, selection.end_ms))
+    ids = list_visible_replay_ids(selection.rights, which=which, broker_id=selection.broker_id, vhost=selection.vhost)
     if selection.team is None:
         return ids
-    jobs = Job.objects.filter(in_period, kind=REPLAY, broker_id__in=listed.brokers)
+    jobs = Job.objects.filter(which, kind=REPLAY, broker_id__in=listed.brokers)
     sources = jobs.values_list("pk", "broker_id", KT("params__vhost"), KT("params__queue"))
-    owners = load_owners()
-    owned = {
-        pk
-        for pk, broker_id, vhost, queue in sources
-        if owners.get_team(listed.brokers[broker_id], str(vhost), str(queue)) == selection.team
-    }
-    return [pk for pk in ids if pk in owned]
+    get_team = load_owners().get_team
+    teams = {pk: get_team(listed.brokers[broker], str(vhost), str(queue)) for pk, broker, vhost, queue in sources}
+    return [pk for pk in ids if teams.get(pk) == selection.team]

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 
-from brokers.core.clock import DAY_MS
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Rights
 from dashboard.core.time_range.period import Period
@@ -10,7 +9,6 @@ from dashboard.core.time_range.window import LONGEST_MS
 
 # Each list in a report has at most this many rows, so that a year costs little more than a week.
 MOST_ROWS = 25
-WEEK_MS = 7 * DAY_MS
 
 
 @dataclass(frozen=True, slots=True)

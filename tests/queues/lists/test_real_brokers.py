@@ -24,7 +24,7 @@ from dashboard.queues.lists.query import QueuesQuery
 from tests.brokers.polling.conftest import register
 from tests.support.builders import make_user
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import scale_timeout
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.pages import read_html
 
 # Polling writes rows in its own transactions.
@@ -151,3 +151,24 @@ def test_names_with_special_characters_are_escaped(
         gone = client.get("/find", {"q": name})
         assert gone.status_code in {200, 302}
         assert b"<script>alert" not in gone.content
+
+
+def test_idle_celery_delay_queues_are_collapsed(
+    broker: TestBroker, vhost: str, amqp: pika.BlockingConnection, tick: Poll, read: Poll
+) -> None:
+    channel = amqp.channel()
+    channel.queue_declare("celery", durable=True)
+    for level in range(4):
+        delay = {"x-queue-type": "quorum", "x-message-ttl": 1000 * 2**level, "x-dead-letter-exchange": "amq.topic"}
+        channel.queue_declare(f"celery_delayed_{level}", durable=True, arguments=delay)
+    shop = register(broker)
+    rights = load_rights(make_user(None, Role.VIEWER))
+    read(shop)
+
+    def count_idle_queues() -> int:
+        tick(shop)
+        query = QueuesQuery(vhost=vhost, state="idle")
+        return len(build_list_page(QUEUES, rights, query, parse_time_zone("UTC"), now_ms(), shop.pk).rows)
+
+    wait_until(lambda: count_idle_queues() == 5, 60, "five idle queues")
+    assert list(get_listed_counts(rights, shop, vhost)) == ["celery"]

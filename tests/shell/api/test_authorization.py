@@ -42,6 +42,8 @@ def test_responses_leak_nothing_to_a_vhost_viewer(limited: Api, secret_trouble: 
         f"{one}/series?kind=broker",
         f"{one}/series?kind=vhost&vhost=blue",
         f"{one}/series?kind=queue&vhost=blue&name=orders",
+        "/report",
+        f"/report?broker_id={secret_trouble.pk}&from=now-365d",
         "/openapi.json",
     ):
         answer = limited.call("GET", path)

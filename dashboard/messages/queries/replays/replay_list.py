@@ -44,10 +44,6 @@ class ReplayRow:
         )
 
     @property
-    def state_label(self) -> str:
-        return get_state_badge(self.replay)[0]
-
-    @property
     def key(self) -> str:
         """The prefix that identifies this row's values in live updates."""
         return f"r.{self.replay.job.pk}"
