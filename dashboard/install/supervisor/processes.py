@@ -13,7 +13,7 @@ from dashboard.install.supervisor.portability import can_fork_without_exec
 
 _WORKER_THREADS = 16
 # More than the tasks of the jobs queue can use together, so a notification never waits. Threads start on demand.
-_JOBS_THREADS = 48
+_JOBS_THREADS = 49
 _HUNG_AFTER_S = 60.0
 # Short-lived threads read large responses. With one glibc arena per thread, freed memory is not reused by other
 # threads. Blocks above the threshold return to the system immediately; allocating 5 MB again was measured at 2 ms.

@@ -66,7 +66,8 @@ def test_every_operation_documents_its_errors_parameters_and_security(document: 
             if int(status) >= 400:
                 assert list(answer["content"]) == ["application/problem+json"], (path, method)
         assert {"401", "500"} <= set(operation["responses"])
-        assert ("404" in operation["responses"]) == ("{" in path) or method != "get"
+        names_object = "{" in path or "broker_id" in {parameter["name"] for parameter in operation["parameters"]}
+        assert ("404" in operation["responses"]) == names_object or method != "get"
         assert ("413" in operation["responses"]) == (method != "get")
     assert len(ids) == len(set(ids))
     assert document["components"]["securitySchemes"]["Person"]["scheme"] == "bearer"
