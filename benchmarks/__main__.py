@@ -52,6 +52,7 @@ _PACKAGES = {
         "main_jobs",
         "many_connections",
         "pages",
+        "period_report",
     ),
 }
 MODULES = {name: f"benchmarks.{package}.{name}" for package, names in _PACKAGES.items() for name in names}
