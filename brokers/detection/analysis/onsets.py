@@ -19,6 +19,8 @@ from brokers.registry.slots import BATCH
 # How far back to look, and in which steps. Most states are found in the first, which has every poll.
 _SEARCHES = ((10 * MINUTE_MS, 1), (DAY_MS, MINUTE_MS))
 _METRICS = ("consumer_state", "consumers", "ready")
+# A backlog is rising if it is higher than this many samples ago.
+_RISE_SAMPLES = 6
 
 
 def add_onsets(context: Context, findings: Sequence[Finding], states: Mapping[str, ConsumerState]) -> list[Finding]:
@@ -65,6 +67,10 @@ def find_state_start(state: float, states: Floats, consumers: Floats, ready: Flo
         # A queue has no state in its first polls.
         counted = np.where((consumers == 0) & (ready > 0), ConsumerState.STOPPED, ConsumerState.IDLE)
         states = np.where(np.isnan(states) & ~np.isnan(consumers + ready), counted, states)
+    if state == ConsumerState.FALLING_BEHIND:
+        # A rising backlog can have other states, such as stalled between two batches, or limited by prefetch.
+        earlier = np.pad(np.nan_to_num(ready), (_RISE_SAMPLES, 0))[: len(ready)]
+        states = np.where((ready > earlier) & (consumers != 0), state, states)
     known = np.flatnonzero(~np.isnan(states))
     if not len(known) or states[known[-1]] != state:
         return None

@@ -49,6 +49,18 @@ def test_no_consumers_begins_when_the_last_one_left(consumers, place) -> None:
     assert find_state_start(ConsumerState.STOPPED, states, np.array(consumers), np.full(5, 50)) == (place, False)
 
 
+@pytest.mark.parametrize("other", [OK, STALLED, ConsumerState.STARVED])
+def test_falling_behind_begins_when_the_backlog_starts_rising(other) -> None:
+    states = np.array([OK] * 8 + [other, BEHIND, other, other, BEHIND, other], dtype=np.float64)
+    ready = np.array([50] * 8 + [70, 65, 90, 85, 110, 105], dtype=np.float64)
+    assert find_state_start(BEHIND, states, np.ones(len(states)), ready) == (8, False)
+
+
+def test_falling_behind_begins_after_the_consumers_returned() -> None:
+    states = np.array([ConsumerState.STOPPED] * 2 + [OK, BEHIND], dtype=np.float64)
+    assert find_state_start(BEHIND, states, np.array([0, 0, 1, 1]), np.arange(1.0, 5)) == (2, False)
+
+
 def make_stalled_broker(minutes_ago: int | dict[str, int], now_ms: int) -> Broker:
     """Return a broker with ten minutes of history whose queue, or named queues, stalled `minutes_ago`."""
     broker = make_broker("shop")
