@@ -292,6 +292,7 @@ _ON_QUIET_MACHINE = (
     _live_scorecard("production", "The live scorecard on the production profile", "not default and not balancer"),
     _live_scorecard("cluster", "The live scorecard behind a load balancer", "balancer and not without"),
     _live_scorecard("cluster-api", "The same without Prometheus", "balancer and without"),
+    _slow_tests("slowdowns", "Why queues fall behind", "apps/slowdowns/test_live.py", _PRINT, versions=(NEWEST,)),
     _slow_tests("overload", "The demo on a busy machine", "soak/test_busy_machine.py", versions=(OLDEST,)),
 )
 _SOAK = (

@@ -45,5 +45,6 @@ def test_mqtt_session_gets_no_advice_to_add_consumers():
     name = "mqtt-subscription-7qos1"
     broker = store_poll(snapshot_queue("/", name, ready=500, unacked=10))
     slot = broker.objects_seen.get(name=name).slot
-    [finding] = fit_advice_to_evidence(build_context(broker), [build_finding("falling_behind", "", name, slot=slot)])
+    findings = [build_finding("falling_behind", "", name, slot=slot)]
+    [finding] = fit_advice_to_evidence(build_context(broker), findings, {slot: None}, {slot: None})
     assert finding.title == "MQTT client stalled or slow"

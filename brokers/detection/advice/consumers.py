@@ -9,7 +9,9 @@ from msgspec.structs import replace
 from brokers.access.usage.models import Observation
 from brokers.access.usage.operations import UsageOperation
 from brokers.core.text.wording import format_quantity
+from brokers.detection.advice.slowdown import Cause, explain_slowdown
 from brokers.detection.analysis.failure_text import format_names
+from brokers.detection.analysis.slowdowns import Activities
 from brokers.detection.detector import Context
 from brokers.findings.codes import Code
 from brokers.findings.finding import Finding
@@ -39,7 +41,9 @@ _LOST_CHANNEL: Final = (
 _CONNECTED_MS: Final = 80_000
 
 
-def fit_advice_to_evidence(context: Context, findings: Sequence[Finding]) -> list[Finding]:
+def fit_advice_to_evidence(
+    context: Context, findings: Sequence[Finding], before: Activities, now: Activities
+) -> list[Finding]:
     table = context.snapshot.table(Kind.QUEUE)
     ready = table.get_metric_values("ready")
     unacked = table.get_metric_values("unacked")
@@ -51,8 +55,14 @@ def fit_advice_to_evidence(context: Context, findings: Sequence[Finding]) -> lis
             return finding
         if finding.code == Code.FALLING_BEHIND and finding.name.startswith("mqtt-subscription-"):
             return replace(finding, title="MQTT client stalled or slow", advice=_MQTT_SESSION)
-        if finding.code == Code.FALLING_BEHIND and ready[row] < unacked[row] / 10:
-            return replace(finding, title=UNACKED_GROWING, advice=_MISSING_ACKS)
+        if finding.slot in now:
+            causes, detail = explain_slowdown(before[finding.slot], now[finding.slot])
+            if not ready[row] < unacked[row] / 10:
+                return replace(finding, detail=detail, advice=" ".join(causes))
+            # Missing acks look like slower handling.
+            if {Cause.HANDLING, Cause.UNKNOWN}.intersection(causes):
+                return replace(finding, title=UNACKED_GROWING, detail="", advice=_MISSING_ACKS)
+            return replace(finding, title=UNACKED_GROWING, detail=detail, advice=" ".join(causes))
         names = get_queue_traits(table.objects[row]).last_consumers if finding.code == Code.NO_CONSUMER else ()
         if names and any((finding.vhost, name) in get_connected() for name in names):
             return replace(finding, advice=_LOST_CHANNEL)

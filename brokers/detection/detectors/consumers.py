@@ -19,6 +19,7 @@ from brokers.detection.analysis.findings import (
 )
 from brokers.detection.analysis.onsets import add_onsets
 from brokers.detection.analysis.queue_groups import QueueGroup, build_queue_group
+from brokers.detection.analysis.slowdowns import Activities, read_baselines, read_recent_activity
 from brokers.detection.analysis.unused_queues import flag_unused_queues
 from brokers.detection.detector import Context, Detector, Result
 from brokers.findings.codes import Code
@@ -55,12 +56,7 @@ _TEMPLATES = {
         "If jobs normally take this long, silence this until it gets worse.",
         weight=8,
     ),
-    ConsumerState.FALLING_BEHIND: _build_template(
-        code=Code.FALLING_BEHIND,
-        title="Falling behind",
-        advice="Add consumers, or find out what is slowing them down.",
-        weight=5,
-    ),
+    ConsumerState.FALLING_BEHIND: _build_template(code=Code.FALLING_BEHIND, title="Falling behind", weight=5),
     ConsumerState.STARVED: _build_template(
         code=Code.STARVED, title="Limited by prefetch", severity=Severity.NOTICE, weight=3
     ),
@@ -73,6 +69,7 @@ _FAILOVER_MS = 300_000
 class _State(msgspec.Struct):
     # When each queue was first found stalled during a failover, by ID.
     stalled_ms: dict[int, int] = {}
+    baselines: Activities = {}
 
 
 def _detect(context: Context) -> Result:
@@ -95,7 +92,11 @@ def _detect(context: Context) -> Result:
             for one in findings
         ]
     findings = add_onsets(context, _skip_delay_after_surges(context, findings), CONSUMER_STATES)
-    return Result(fit_advice_to_evidence(context, findings), state=state)
+    behind = (one for one in findings if one.code == Code.FALLING_BEHIND)
+    onsets = {one.slot: one.onset_ms for one in behind if one.slot is not None and one.onset_ms}
+    state.baselines = read_baselines(context.snapshot, onsets, state.baselines)
+    recent = read_recent_activity(context.snapshot, onsets)
+    return Result(fit_advice_to_evidence(context, findings, state.baselines, recent), state=state)
 
 
 def _skip_stalls_in_failover(context: Context, state: _State, findings: list[Finding]) -> list[Finding]:

@@ -6,7 +6,7 @@ import json
 import logging
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from functools import partial
@@ -34,7 +34,14 @@ def record(version: str, workloads: Sequence[Workload], seconds: float, folder: 
 
 
 def run_live(
-    version: str, workloads: Sequence[Workload], seconds: float, folder: Path, *, listener: bool, prometheus: bool
+    version: str,
+    workloads: Sequence[Workload],
+    seconds: float,
+    folder: Path,
+    *,
+    listener: bool,
+    prometheus: bool,
+    after_sample: Callable[[Observer], None] = lambda _observer: None,
 ) -> tuple[Recording, Observer]:
     with ExitStack() as stack:
         environment = stack.enter_context(start_broker(version, workloads, folder, event_exchange=listener))
@@ -63,6 +70,7 @@ def run_live(
         while not wait([running], _SAMPLE_S).done:
             observer.sample_problems()
             observer.save(folder)
+            after_sample(observer)
         running.result()
     return _load_responses(environment), observer
 

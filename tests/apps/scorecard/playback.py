@@ -6,7 +6,7 @@ import logging
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from logging.handlers import BufferingHandler
@@ -39,6 +39,7 @@ from tests.apps.scorecard.observer import Observer, observe
 from tests.apps.scorecard.page_claims import list_claims
 from tests.apps.scorecard.recorded_broker import RecordedBroker
 from tests.apps.scorecard.recording import Recording
+from tests.apps.scorecard.workload import Workload
 from tests.support.builders import make_user
 from tests.support.clock import Clock, install_clock
 
@@ -79,6 +80,7 @@ def play_recording(
     prometheus: bool = True,
     pages: bool = False,
     seed: int | None = None,
+    catalog: Mapping[str, Workload] = WORKLOADS,
     after_poll: Callable[[int, float], None] = lambda _broker_id, _at_s: None,
 ) -> Observer:
     """Return what the teams received and saw. Raises AssertionError if Warren logs an exception.
@@ -101,7 +103,7 @@ def play_recording(
         broker_id = services.add_broker(given).pk
         PollState.objects.get_or_create(broker_id=broker_id)
         due_s, states = defaultdict(float), {}
-        with observe(call_api, read_time_s, [WORKLOADS[name] for name in recording.workloads]) as observer:
+        with observe(call_api, read_time_s, [catalog[name] for name in recording.workloads]) as observer:
             for number, at_s in enumerate(at_s for at_s in recording.polls if at_s <= seconds):
                 for between_s in range(int(read_time_s()) + 1, math.ceil(at_s)):
                     clock.freeze(round((recording.started_s + between_s) * 1000))

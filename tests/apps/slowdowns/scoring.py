@@ -1,6 +1,7 @@
 """Compares what Warren says about a slowdown with what the workload did."""
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum, auto
@@ -14,8 +15,10 @@ _STATEMENTS = {
     Cause.CONSUMERS: r"Consumers dropped",
     Cause.HANDLING: r"now takes",
     Cause.PREFETCH: r"prefetch limit is full",
-    Cause.REDELIVERIES: r"are redeliveries",
+    Cause.REDELIVERIES: r"(are|were) redeliveries",
 }
+# Constant requeues are a problem of their own, which replaces Falling behind.
+_TITLES = r"Falling behind|Unacked messages growing|Redelivery loop"
 _DURATION = r"([\d.]+)\s(ms|s)\b"
 # A stated rate or time may be off by this fraction.
 _TOLERANCE = 0.25
@@ -41,7 +44,7 @@ class Score:
 def score_notification(service: Service, observer: Observer) -> Score:
     """Score the first notification about the backlog that the team received."""
     texts = (one["text"] for one in observer.notifications if one["channel"] == service.workload.team)
-    return score_text(service, next((text for text in texts if re.search("Falling behind|Unacked messages", text)), ""))
+    return score_text(service, next((text for text in texts if re.search(_TITLES, text)), ""))
 
 
 def score_text(service: Service, text: str) -> Score:
@@ -70,7 +73,7 @@ def _iter_false_values(case: Slowdown, text: str) -> Iterator[str]:
     for found in re.finditer(rf"at most {_DURATION}", text):
         if not before or _read_seconds(found) < before.work_s / at_once:
             yield found[0]
-    for found in re.finditer(r"(\d+)% of deliveries", text):
+    for found in re.finditer(r"(\d+)% of deliveries are", text):
         if not _is_near(int(found[1]) / 100, after.requeued):
             yield found[0]
     if case.single_active and "would keep up" in text:
@@ -85,7 +88,10 @@ def _is_near(stated: float, true: float) -> bool:
     return abs(stated - true) <= _TOLERANCE * true
 
 
-def format_scores(scores: Sequence[Score]) -> str:
-    lines = [f"{one.service.case.name}: {one.verdict} {list(one.false_statements)}\n    {one.text!r}" for one in scores]
-    totals = (f"{sum(one.verdict is verdict for one in scores)} {verdict}" for verdict in Verdict)
-    return "\n".join([*lines, ", ".join(totals)])
+def assert_enough_are_right(scores: Sequence[Score]) -> None:
+    for one in scores:
+        print(f"{one.service.case.name}: {one.verdict} {list(one.false_statements)}\n    {one.text.partition('\n')[0]}")
+    totals = Counter(one.verdict for one in scores)
+    print(", ".join(f"{totals[verdict]} {verdict}" for verdict in Verdict))
+    assert totals[Verdict.WRONG] == 0
+    assert totals[Verdict.RIGHT] >= 27

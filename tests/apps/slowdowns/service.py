@@ -2,6 +2,7 @@
 
 import math
 from functools import partial
+from pathlib import Path
 
 from pika.adapters.blocking_connection import BlockingChannel
 
@@ -9,6 +10,7 @@ from tests.apps.scorecard.application import PERSISTENT, Application, Delivery
 from tests.apps.scorecard.workload import Setup, Workload
 from tests.apps.slowdowns.cases import SLOWDOWNS, Arrivals, Phase, Slowdown, Style
 
+RECORDINGS = Path(__file__).with_name("recordings")
 SETUP = Setup("slowdowns", is_production=False, warm_up_s=0)
 FAULT_S = 150
 # Every team has been notified by then.

@@ -35,7 +35,7 @@ def describe(state, ready, unacked, consumers, broker=None, **settings):
 def test_missing_acks_name_the_client_without_its_address():
     text = describe(ConsumerState.FALLING_BEHIND, 0, 52, 2, main_holder="otp@10.0.0.7")
     assert "52 unacked messages, held mostly by user otp." in text
-    assert "Add consumers" not in text
+    assert "Check for a missing ack" in text
 
 
 def test_a_surge_that_was_waited_out_notifies_at_once():
@@ -43,7 +43,7 @@ def test_a_surge_that_was_waited_out_notifies_at_once():
     slots = get_latest_snapshot(broker.pk).table(Kind.QUEUE).slots
     save_learned_paces(broker.pk, now_ms(), Table(slots, {"surge": np.ones(1)}))
     for ready in (500, 510):
-        assert "Add consumers" in describe(ConsumerState.FALLING_BEHIND, ready, 10, 1, broker)
+        assert "Falling behind" in describe(ConsumerState.FALLING_BEHIND, ready, 10, 1, broker)
         assert get_current_findings(broker.pk).findings[0].delay_ms == 0
 
 

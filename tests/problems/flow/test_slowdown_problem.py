@@ -1,0 +1,83 @@
+"""A slowdown's cause, and the changes before its onset, reach its page, its notification and the API."""
+
+import pytest
+
+from brokers.findings.faults import BACKLOG, ProblemIdentity
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.links import get_problem_url
+from brokers.timeline.annotations.models import Annotation
+from dashboard.accounts.rights import Role
+from dashboard.accounts.tokens import create_token
+from tests.alerts.rows import make_webhook
+from tests.problems.cluster import Cluster
+from tests.problems.support import list_problem_rows
+from tests.support.builders import make_user
+from tests.support.warren.pages import Page, signed_in
+
+pytestmark = [pytest.mark.gate, pytest.mark.django_db]
+
+STEP_S = 15
+CAUSE = (
+    "Input is unchanged. Each consumer now takes 1.2 s per message instead of at most 500 ms. "
+    "At this pace, 3 consumers would keep up."
+)
+
+
+class Shop(Cluster):
+    """One queue that gets two messages a second. Like a real one, it is reported after falling behind for 90 s."""
+
+    def __init__(self, clock) -> None:
+        super().__init__(clock, ("pay.a",))
+        self.handling_s, self._published, self._acked, self._behind_s = 0.02, 0, 0, 0
+
+    def add_note(self, text: str) -> None:
+        Annotation.objects.create(at_ms=self.clock.now_ms + 1000, text=text, kind="deploy", broker=self.broker)
+
+    def build_objects(self, step: int):
+        objects = super().build_objects(2 * step)
+        self._acked = min(self._published, self._acked + step / self.handling_s)
+        ready = self._published - self._acked
+        self._behind_s += step * (ready > 0)
+        objects[Kind.QUEUE][0].figures.update(
+            published=self._published,
+            delivered=self._acked,
+            acknowledged=self._acked,
+            ready=ready,
+            consumer_state=ConsumerState.FALLING_BEHIND if self._behind_s > 45 else ConsumerState.OK,
+            tentative=self._behind_s < 90,
+        )
+        return objects
+
+
+def slow_down(clock) -> tuple[Shop, list]:
+    """Deploy a slow consumer, add a note 30 s later, and return the notifications."""
+    make_webhook(fallback=True)
+    shop = Shop(clock)
+    shop.run(120, STEP_S)
+    shop.add_note("worker v2")
+    shop.handling_s = 1.2
+    shop.run(30, STEP_S)
+    shop.add_note("unrelated v7")
+    return shop, shop.run(210, STEP_S)["on-call"]
+
+
+def test_cause_reaches_the_notification_the_page_and_the_api(clock, client):
+    shop, [message] = slow_down(clock)
+    assert CAUSE in message.text
+    assert message.advice.startswith("Check the consumers’ dependencies")
+    user, fault = make_user("ada", Role.ADMINISTRATOR), ProblemIdentity(shop.broker.pk, "queue", "/", "pay.a", BACKLOG)
+    page = Page.open(signed_in(user), get_problem_url(fault)).text
+    assert CAUSE in page
+    assert message.advice in page
+    headers = {"Authorization": f"Bearer {create_token(user, 'script')[0]}"}
+    problem = client.get(f"/api/v1/brokers/{shop.broker.pk}/problems/{fault.key}", headers=headers).json()
+    assert problem["detail"].startswith(CAUSE)
+    assert problem["advice"] == message.advice
+
+
+def test_cause_outlasts_the_period_that_is_compared(clock):
+    shop, _ = slow_down(clock)
+    shop.run(900, 60)
+    [row] = list_problem_rows()
+    assert row.detail.startswith(CAUSE)
