@@ -197,6 +197,10 @@ class Problem:
             return self.stored.since_ms if self.stored else None
         return self.finding.onset_ms or min(filter(None, (self.finding.since_ms, self.detected_ms)), default=None)
 
+    def rewind_to_onset(self, at_ms: int) -> int:
+        """Return the onset of the current symptom, if that is known and before `at_ms`."""
+        return min(at_ms, self.finding.onset_ms or at_ms) if self.finding else at_ms
+
     @property
     def queues(self) -> Sequence[tuple[str, str]]:
         """The vhost and name of each queue that a problem of an exchange, a client or a user affects."""

@@ -31,8 +31,9 @@ def describe_changes(entries: Iterable[Entry]) -> list[str]:
     read_changes = import_string(settings.RELATED_CHANGES_READER)
     changes: dict[tuple[int, str], _Change] = {}
     for row, evidence in entries:
-        for change in read_changes(evidence.problem, row.began_ms):
-            is_same_fault = change.title.startswith(evidence.title) and row.began_ms - change.at_ms < SLACK_MS
+        start_ms = evidence.problem.rewind_to_onset(row.began_ms)
+        for change in read_changes(evidence.problem, start_ms):
+            is_same_fault = change.title.startswith(evidence.title) and start_ms - change.at_ms < SLACK_MS
             if not is_same_fault:
                 changes.setdefault((change.at_ms, change.title), change)
     nearest = sorted(changes.values(), key=lambda one: (one.is_frequent, -one.at_ms))[:_MOST_CHANGES]

@@ -84,7 +84,7 @@ class ProblemDetails:
 
 def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> ProblemDetails:
     """Return a problem's details. The caller must check that the user can see the problem."""
-    problem, start_ms = row.problem, row.started_ms or now_ms
+    problem, start_ms = row.problem, row.problem.rewind_to_onset(row.started_ms or now_ms)
     target = TimelineTarget(problem.broker.pk, problem.fault.vhost, problem.fault.kind, problem.fault.name)
     if queue := problem.source_queue or find_source_queue(problem, None):
         target = TimelineTarget(problem.broker.pk, problem.fault.vhost, "queue", queue)

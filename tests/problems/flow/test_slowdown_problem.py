@@ -9,10 +9,11 @@ from brokers.problems.links import get_problem_url
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.rights import Role
 from dashboard.accounts.tokens import create_token
-from tests.alerts.rows import make_webhook
+from dashboard.problems.queries.details import build_problem_details
+from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster
 from tests.problems.support import list_problem_rows
-from tests.support.builders import make_user
+from tests.support.builders import EVERYTHING, make_user
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
@@ -74,6 +75,19 @@ def test_cause_reaches_the_notification_the_page_and_the_api(clock, client):
     problem = client.get(f"/api/v1/brokers/{shop.broker.pk}/problems/{fault.key}", headers=headers).json()
     assert problem["detail"].startswith(CAUSE)
     assert problem["advice"] == message.advice
+
+
+@pytest.mark.parametrize("has_rule", [False, True], ids=["detected", "after an alert that fired later than the note"])
+def test_note_after_the_onset_is_not_blamed(clock, has_rule):
+    if has_rule:
+        make_rule("Long", measure="ready", above=80)
+    _, messages = slow_down(clock)
+    assert "before: Deploy: worker v2" in messages[-1].text
+    assert "unrelated v7" not in messages[-1].text
+    [row] = list_problem_rows()
+    details = build_problem_details(EVERYTHING, row, clock.now_ms)
+    assert [event.title for event in details.before] == ["Deploy: worker v2"]
+    assert [event.title for event in details.since] == ["Deploy: unrelated v7"]
 
 
 def test_cause_outlasts_the_period_that_is_compared(clock):
