@@ -17,9 +17,9 @@ type Activities = dict[int, Activity | None]
 def read_baselines(snapshot: LatestSnapshot, onsets: Mapping[int, int], known: Activities) -> Activities:
     """Return each queue's activity before its onset, by ID. The history is read only for those that aren't known."""
     baselines = {slot: known[slot] for slot in onsets if slot in known}
-    new = {slot: onset_ms for slot, onset_ms in onsets.items() if slot not in known}
-    for onset_ms in set(new.values()):
-        starts = {slot: onset_ms - 10 * MINUTE_MS for slot in new if new[slot] == onset_ms}
+    new = onsets.keys() - known.keys()
+    for onset_ms in {onsets[slot] for slot in new}:
+        starts = {slot: onset_ms - 10 * MINUTE_MS for slot in new if onsets[slot] == onset_ms}
         # A change shows in the statistics a little after it happens.
         baselines.update(_iter_activity(snapshot, starts, onset_ms - 15_000))
     return baselines

@@ -24,15 +24,14 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True):
     # Deliveries that a consumer finished, whether it acked, rejected or requeued the message.
     attempts: float
     requeued: float
-    # The median count of active consumers.
+    # The median count of active consumers, and the total time that they were subscribed, busy or not.
     consumers: int
-    has_single_active: bool
-    # The time that all active consumers spent subscribed, busy or not.
     consumer_s: float
     # The mean unacked count and the latest prefetch limit, per consumer.
     held: float
     prefetch: float
     has_backlog: bool
+    has_single_active: bool
     acks_whole_prefetch: bool
 
     @property
@@ -48,17 +47,20 @@ def measure_activity(times_s: Floats, series: Mapping[str, Floats], *, has_singl
     changes = {name: np.diff(values) for name, values in read.items()}
     # A counter that fell was reset.
     is_counted = np.all([changes[name] >= 0 for name in _COUNTERS], axis=0)
-    seconds = float(np.diff(times_s[is_read]).sum(where=is_counted))
+    spans_s = np.diff(times_s[is_read]) * is_counted
+    seconds = float(spans_s.sum())
     active = np.minimum(series["consumers"], 1 if has_single_active else math.inf)
-    if seconds < _SHORTEST_S or np.isnan(active).all() or read["uncounted"].any():
+    is_listed = ~np.isnan(active)
+    if seconds < _SHORTEST_S or not is_listed.any() or read["uncounted"].any():
         return None
     total = {name: float(values.sum(where=is_counted)) for name, values in changes.items()}
     attempts = max(total["delivered"] - total["unacked"], total["acknowledged"])
     # After a restart, messages are flagged as redelivered although no attempt failed.
     requeued = min(total["redelivered"], attempts - total["acknowledged"])
     consumers = round(float(np.nanmedian(active)))
-    # Clients that poll with basic.get aren't counted as consumers.
-    mean_consumers = float(np.nanmean(active)) if consumers else math.nan
+    counts = np.interp(times_s[is_read], times_s[is_listed], active[is_listed])
+    # Polls can be uneven. Clients that use basic.get aren't counted as consumers.
+    consumer_s = float(spans_s @ (counts[:-1] + counts[1:])) / 2 if consumers and spans_s @ counts[1:] else math.nan
     limits = series["prefetch"] / np.fmax(active, 1)
     prefetch = next((float(limit) for limit in limits[::-1] if limit > 0), math.nan)
     return Activity(
@@ -69,8 +71,8 @@ def measure_activity(times_s: Floats, series: Mapping[str, Floats], *, has_singl
         requeued=requeued,
         consumers=consumers,
         has_single_active=has_single_active,
-        consumer_s=mean_consumers * seconds,
-        held=float(read["unacked"].mean()) / mean_consumers,
+        consumer_s=consumer_s,
+        held=float(spans_s @ read["unacked"][1:]) / consumer_s,
         prefetch=prefetch,
         has_backlog=bool(np.mean(read["ready"] > 0) > 0.1),
         acks_whole_prefetch=_comes_in_batches(changes["acknowledged"][is_counted], prefetch),

@@ -80,6 +80,14 @@ def test_counters_can_be_reset_and_read_rarely():
     assert (now.seconds, now.arrived, now.handling_s) == (150, 300, 1)
 
 
+def test_uneven_polls_do_not_shorten_the_handling_time():
+    times_s = np.array([*range(0, 105, 5), 150, 200], dtype=np.float64)
+    consumers = np.where(times_s < 100, 2, 12)
+    acked = np.minimum(times_s, 100) * 2 + np.maximum(times_s - 100, 0) * 12
+    now = measure(7, 2, times_s=times_s, consumers=consumers, delivered=acked, acknowledged=acked)
+    assert now.handling_s == pytest.approx(1, rel=0.05)
+
+
 def test_dead_lettered_arrivals_count_as_input():
     assert explain_slowdown(measure(published=0), measure(6, 3, published=0))[0] == [Cause.INPUT]
 
