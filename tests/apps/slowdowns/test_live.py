@@ -32,11 +32,11 @@ def test_causes_are_right_and_the_suggested_consumers_keep_up(tmp_path):
         return next(one["messages"] for one in recording.list_items("queues", at_s) if one["name"] == service.queue)
 
     assert len(recording.workloads) == len(services)
+    scores = [score_notification(service, observer) for service in services]
+    assert_enough_are_right(scores)
     depths = {one: (read_depth(one, at_s + _STARTED_S), read_depth(one, _END_S)) for one, at_s in scaled_s.items()}
     for service, (first, last) in depths.items():
         print(f"{service.case.name}: scaled at {scaled_s[service]:.0f} s, and went from {first} to {last} messages")
-    scores = [score_notification(service, observer) for service in services]
-    assert_enough_are_right(scores)
     assert [one.case.name for one, (first, last) in depths.items() if last >= first] == []
     without_suggestion = [one for one in scores if one.verdict is Verdict.RIGHT and one.service not in scaled_s]
     assert all(one.service.case.single_active or "Redelivery loop" in one.text for one in without_suggestion)
