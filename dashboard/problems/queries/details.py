@@ -122,7 +122,8 @@ def list_preceding_changes(rights: Rights, row: ProblemRow, now_ms: int) -> tupl
     """Return the changes just before a problem, the likeliest cause first, or None if its start is unknown."""
     if row.started_before:
         return None
-    return _rank_changes(list_related_changes(rights, row.problem, row.started_ms or now_ms))
+    start_ms = row.problem.rewind_to_onset(row.started_ms or now_ms)
+    return _rank_changes(list_related_changes(rights, row.problem, start_ms))
 
 
 def _rank_changes(events: Sequence[Event]) -> tuple[Event, ...]:
