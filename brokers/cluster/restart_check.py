@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.cluster.availability import HostedQueue, find_stopping_queues, has_majority, read_replicas
-from brokers.core.text.wording import format_quantity
+from brokers.cluster.quorum_check import QuorumCheck, run_quorum_check
+from brokers.core.text.wording import format_quantity, format_truncated_list
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Node, Queue
 from brokers.registry.details import QueueDetail
@@ -18,6 +19,7 @@ _COLUMNS = (
 _MAX_QUEUES_WITH_STATISTICS = 2_000
 # RabbitMQ lists a replica as online while it is still catching up.
 CATCH_UP_MS = 60_000
+_PASSED = QuorumCheck()
 
 
 class RestartVerdict(StrEnum):
@@ -41,13 +43,15 @@ def check_restarts(
     api: Management, recently_away: Collection[str], *, allow_unreplicated: bool = False
 ) -> list[RestartCheck]:
     """Return each node's verdict. Raises BrokerError."""
-    is_small = (api.fetch_overview().totals.queues or 0) <= _MAX_QUEUES_WITH_STATISTICS
+    overview = api.fetch_overview()
+    quorum = run_quorum_check(api, overview.node)
+    is_small = (overview.totals.queues or 0) <= _MAX_QUEUES_WITH_STATISTICS
     listed = api.list_queues(columns=_COLUMNS) if is_small else api.list_queue_definitions()
     empty_vhosts = {vhost.name for vhost in api.list_vhosts()} - {queue.vhost for queue in listed}
     hidden = next((name for name in sorted(empty_vhosts) if not api.can_access_vhost(name)), None)
     # The nodes come last, so that a failure during the slower requests counts.
     nodes = api.list_nodes()
-    return judge_restarts(nodes, listed, hidden, recently_away, allow_unreplicated=allow_unreplicated)
+    return judge_restarts(nodes, listed, hidden, recently_away, allow_unreplicated=allow_unreplicated, quorum=quorum)
 
 
 def judge_restarts(
@@ -57,26 +61,69 @@ def judge_restarts(
     recently_away: Collection[str] = (),
     *,
     allow_unreplicated: bool = False,
+    quorum: QuorumCheck = _PASSED,
 ) -> list[RestartCheck]:
     queues = sorted(HostedQueue(one.vhost, one.name, read_replicas(one)) for one in listed if not _is_temporary(one))
     # A replicated queue that would stop is the surprise.
     queues.sort(key=lambda queue: (-len(queue.replicas.members), queue.replicas.type == "classic"))
     down = {node.name for node in nodes if not node.running}
     drained = {node.name for node in nodes if node.being_drained}
+    stopping_by_node = {one.name: find_stopping_queues(queues, one.name, down=down, drained=drained) for one in nodes}
+    critical = _list_critical_queues(quorum, listed, allow_unreplicated=allow_unreplicated)
+    # RabbitMQ knows more than the queue list about these, and that may also apply to their other nodes.
+    unexplained = set(critical).difference(*stopping_by_node.values())
     checks = []
     for node in nodes:
-        stopping = find_stopping_queues(queues, node.name, down=down, drained=drained)
+        stopping = stopping_by_node[node.name]
         blocking = [one for one in stopping if len(one.replicas.members) > 1 or not allow_unreplicated]
+        # RabbitMQ's command line also skips a drained node, whose replicas have already stopped.
+        refused = critical if node.name == quorum.node and node.name not in drained else []
         if node.name in down:
             verdict, reason = RestartVerdict.DOWN, "The node is stopped, or the other nodes can’t reach it."
         elif harm := _describe_harm(len(nodes), len(down), blocking):
             verdict, reason = RestartVerdict.UNSAFE, harm + _describe_offline(blocking, (down | drained) - {node.name})
-        elif doubt := _describe_doubt(nodes, queues, hidden_vhost) or _describe_catch_up(node, nodes, recently_away):
+        elif refused:
+            verdict, reason = RestartVerdict.UNSAFE, _describe_refusal(refused)
+        elif doubt := (
+            _describe_doubt(nodes, queues, hidden_vhost)
+            or _describe_catch_up(node, nodes, recently_away)
+            or _describe_quorum_doubt(node, quorum, unexplained)
+        ):
             verdict, reason = RestartVerdict.UNKNOWN, doubt
         else:
             verdict, reason = RestartVerdict.SAFE, _describe_safety(nodes, listed, node, stopping)
-        checks.append(RestartCheck(node.name, verdict, reason, stopping))
+        # Components have no replicas in the list.
+        affected = dict.fromkeys([*(one for one in refused if one.replicas.members), *stopping])
+        checks.append(RestartCheck(node.name, verdict, reason, list(affected)))
     return checks
+
+
+def _list_critical_queues(
+    quorum: QuorumCheck, listed: Sequence[Queue], *, allow_unreplicated: bool
+) -> list[HostedQueue]:
+    """Return the queues and components that RabbitMQ's check names, except for the accepted ones."""
+    by_name = {(queue.vhost, queue.name): queue for queue in listed}
+    critical = []
+    for one in quorum.critical:
+        replicas = read_replicas(by_name.get((one.virtual_host, one.name), Queue()))
+        if len(replicas.members) != 1 or not allow_unreplicated:
+            critical.append(HostedQueue(one.virtual_host, one.name, replicas))
+    return critical
+
+
+def _describe_refusal(critical: Collection[HostedQueue]) -> str:
+    names = format_truncated_list(sorted(queue.name for queue in critical)[:3], len(critical))
+    return f"RabbitMQ’s quorum check reports no voting replica to spare for {names}."
+
+
+def _describe_quorum_doubt(node: Node, quorum: QuorumCheck, unexplained: Collection[HostedQueue]) -> str:
+    if quorum.error:
+        return f"RabbitMQ’s quorum check failed. {quorum.error}"
+    # Without a list of replicas, any node may have one.
+    own = [queue for queue in unexplained if node.name in (queue.replicas.members or {node.name})]
+    if not own or node.being_drained:
+        return ""
+    return f"{_describe_refusal(own)} To check this node, run rabbitmq-diagnostics check_if_node_is_quorum_critical."
 
 
 def _is_temporary(queue: Queue) -> bool:

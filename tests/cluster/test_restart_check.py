@@ -8,9 +8,13 @@ import pika
 import pytest
 from msgspec.structs import replace
 
+from brokers.cluster.quorum_check import QuorumCheck, run_quorum_check
 from brokers.cluster.restart_check import judge_restarts
 from brokers.findings.current import get_current_findings
 from brokers.polling.models import BrokerEvent
+from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.cluster import CriticalQueue
 from brokers.rabbitmq.management.structs import Node, Queue
 from dashboard.accounts.models import Role
 from tests.integrations.cli.test_remote import warren
@@ -27,6 +31,7 @@ from tests.support.warren.pages import signed_in
 __all__ = ["warren"]
 A, B, C = NODES = [Node(name=name, running=True, uptime=3_600_000) for name in "abc"]
 QUORUM = Queue(name="orders", type="quorum", members=[*"abc"], online=[*"abc"])
+SINGLE = replace(QUORUM, members=["a"], online=["a"])
 CLASSIC = Queue(name="mail", type="classic", node="a")
 ARGUMENTS = {
     "classic": {},
@@ -71,6 +76,35 @@ def test_allowing_unreplicated_queues_still_protects_a_quorum():
     pair = replace(QUORUM, members=[*"bc"], online=[*"bc"])
     checks = judge_restarts(NODES, [CLASSIC, pair], allow_unreplicated=True)
     assert [(check.verdict, len(check.queues)) for check in checks] == [("safe", 1), ("unsafe", 1), ("unsafe", 1)]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "queue", "answered", "allow_unreplicated", "verdicts"),
+    [
+        (NODES, QUORUM, "a", False, "unsafe unknown unknown"),
+        (NODES, QUORUM, "a", True, "unsafe unknown unknown"),
+        (NODES, QUORUM, "", False, "unknown unknown unknown"),
+        (NODES, SINGLE, "a", False, "unsafe safe safe"),
+        (NODES, SINGLE, "a", True, "safe safe safe"),
+        # The queue list explains these refusals, so the node that is already away stays safe.
+        (NODES, replace(QUORUM, online=[*"ab"]), "a", False, "unsafe unsafe safe"),
+        ([A, B, replace(C, being_drained=True)], QUORUM, "c", False, "unsafe unsafe safe"),
+        # What RabbitMQ names is not in the queue list, like the metadata store.
+        (NODES, replace(QUORUM, name="other"), "b", True, "unknown unsafe unknown"),
+    ],
+)
+def test_rabbitmq_refusal_wins_for_the_node_that_answered(nodes, queue, answered, allow_unreplicated, verdicts):
+    refusal = QuorumCheck(answered, (CriticalQueue(name="orders"),))
+    checks = judge_restarts(nodes, [queue], allow_unreplicated=allow_unreplicated, quorum=refusal)
+    assert [check.verdict for check in checks] == verdicts.split()
+
+
+def test_failed_quorum_check_is_never_safe():
+    with misbehaving_server(respond_with("not RabbitMQ")) as server:
+        failed = run_quorum_check(Management(Endpoint(server.url)), "a")
+    checks = judge_restarts(NODES, [CLASSIC], quorum=failed)
+    assert [check.verdict for check in checks] == ["unsafe", "unknown", "unknown"]
+    assert checks[1].reason == f"RabbitMQ’s quorum check failed. {failed.error}"
 
 
 @pytest.mark.gate
@@ -186,6 +220,54 @@ def test_verdict_matches_what_stops_with_each_node(cluster, warren):
         if node is not first:
             wait_until(lambda: list_node_problems() == [("critical", "Node down")], 60, "an outage")
             cluster.restart(number)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.django_db(transaction=True)
+def test_replica_that_cannot_vote_makes_no_node_safe(cluster, warren):
+    broker = cluster.start(3)
+    if broker.release < (3, 13):
+        pytest.skip("Every replica votes before RabbitMQ 3.13.")
+    register_test_broker(broker, "prod")
+    first = cluster.nodes[0]
+
+    def declare(kind):
+        with pika.BlockingConnection(pika.URLParameters(first.amqp)) as connection:
+            connection.channel().queue_declare(kind, durable=True, arguments=ARGUMENTS[kind])
+
+    def check_nodes(*options):
+        nodes = json.loads(warren("restart_check", "prod", "--json", *options)[1])["nodes"]
+        return {node["name"]: node for node in nodes}
+
+    def read_queue():
+        return broker.api("GET", "queues/%2F/quorum-2")
+
+    cluster.ctl("await_startup", number=3)
+    declare("quorum-1")
+    wait_until(lambda: warren("restart_check", "prod", "--allow-unreplicated")[0] == 0, 90, "every node is safe")
+    assert check_nodes()[first.node]["verdict"] == "unsafe"
+
+    declare("quorum-2")
+    [third] = {node.node for node in cluster.nodes} - set(
+        wait_until(lambda: read_queue().get("members"), 30, "members")
+    )
+    broker.api("POST", "queues/quorum/%2F/quorum-2/replicas/add", {"node": third, "membership": "non_voter"})
+    wait_until(lambda: len(read_queue().get("online", ())) == 3, 60, "RabbitMQ lists three replicas as online")
+    wait_until(lambda: "no voting replica" in check_nodes("--allow-unreplicated")[first.node]["reason"], 30, "refusal")
+    checks = check_nodes("--allow-unreplicated")
+    assert [checks[node.node]["verdict"] for node in cluster.nodes] == ["unsafe", "unknown", "unknown"]
+    assert [queue["name"] for queue in checks[first.node]["queues"]] == ["quorum-2", "quorum-1"]
+
+    # Behind a load balancer, the requests before and after the check can reach different nodes.
+    api = Management(Endpoint(first.management, first.username, first.password))
+    assert run_quorum_check(api, first.node).node == first.node
+    unattributed = run_quorum_check(api, third)
+    assert (unattributed.node, len(unattributed.critical)) == ("", 2)
+
+    assert list_working_queues(first, ["quorum-2"])
+    cluster.kill(1)
+    assert not list_working_queues(cluster.nodes[1], ["quorum-2"])
 
 
 def are_all_replicas_online(broker):

@@ -102,6 +102,14 @@ class LimitsInfo(ApiStruct, frozen=True, kw_only=True):
     value: MaybeDict = None
 
 
+class CriticalQueue(ApiStruct, frozen=True, kw_only=True):
+    """A queue that has no replica to spare. The type `process` stands for a component, such as the metadata store."""
+
+    name: str = ""
+    virtual_host: str = ""
+    type: str = ""
+
+
 class HealthCheck(ApiStruct, frozen=True, kw_only=True):
     """The result of a health check. `status` is `ok` if the check passed."""
 
@@ -110,3 +118,4 @@ class HealthCheck(ApiStruct, frozen=True, kw_only=True):
     # The node's connection limit, or "infinity". RabbitMQ 4.3 omits it.
     limit: int | str | None = None
     expired: tuple[ExpiringListener, ...] = ()
+    queues: tuple[CriticalQueue, ...] = ()
