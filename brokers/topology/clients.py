@@ -63,11 +63,14 @@ def group_connections_into_clients(
     for channel in listed.values():
         _add_channel_stats_to_client(by_connection[channel.connection], channel)
     for consumer in consumers:
-        if (own := listed.get(consumer.channel.name or "")) is not None:
-            client = by_connection[own.connection]
-            client.queues.add(consumer.queue.name)
-            if consumer.ack_required and consumer.prefetch_count == 0 and not own.global_prefetch_count:
-                client.unlimited_unacked = max(client.unlimited_unacked, own.messages_unacknowledged or 0)
+        client = by_connection.get(consumer.channel.connection_name or "")
+        if client is None:
+            continue
+        client.queues.add(consumer.queue.name)
+        # Only AMQP 0-9-1 consumers, and STOMP consumers before RabbitMQ 4.4, have a channel.
+        own = listed.get(consumer.channel.name or "")
+        if own and consumer.ack_required and consumer.prefetch_count == 0 and not own.global_prefetch_count:
+            client.unlimited_unacked = max(client.unlimited_unacked, own.messages_unacknowledged or 0)
     return tuple(named[key] for key in sorted(named))
 
 
