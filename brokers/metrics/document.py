@@ -41,8 +41,8 @@ management API as often as the broker's size allows. They are unknown between re
 | Before 4.0 | An exchange's `confirmed`, `returned` and `dropped`, and metrics derived from them | RabbitMQ does not count them per exchange |
 | Without Prometheus | A broker's `received_confirm`, dead letters by reason, `confirm_gap` and `no_confirm_rate`; \
 a node's `connections`, `leaders`, `received` and `confirmed` | The management API does not count them |
-| MQTT from 3.12, AMQP 1.0 from 4.0 | For a queue with such clients: all counters, `time_lag`, and `consumer_state` \
-unless the depth determines it | RabbitMQ counts these protocols per node, not per queue. `uncounted` shows which traffic is missing |
+| MQTT from 3.12, AMQP 1.0 from 4.0, STOMP from 4.4 | For a queue with such clients: all counters, `time_lag`, and \
+`consumer_state` unless the depth determines it | RabbitMQ counts these protocols per node, not per queue. `uncounted` shows which traffic is missing |
 | All versions | Counters for reads over the stream protocol | RabbitMQ does not count them per stream. Publishes to a stream are \
 inferred from its growth |
 | All versions | `time_lag` from `head_message_timestamp` | Only for classic queues whose publishers set `timestamp`. Otherwise, lag is computed from counters |

@@ -1,6 +1,6 @@
 """Detects queues whose counters are incomplete because clients use a protocol other than AMQP 0-9-1.
 
-As of version 4.3, RabbitMQ counts AMQP 1.0, MQTT (since 3.12) and stream protocol traffic per node, but not per queue.
+RabbitMQ counts AMQP 1.0, MQTT (since 3.12), STOMP (since 4.4) and stream protocol traffic per node, but not per queue.
 Warren reports the rates of the affected queues as unknown instead of zero.
 
 Detection is based on the per-node counters and on the protocols that each queue's consumers use.
@@ -22,6 +22,7 @@ Flags = NDArray[np.bool_]
 Slots = NDArray[np.uint32]
 
 UNCOUNTED = "uncounted"
+UNCOUNTED_TRAFFIC = "AMQP 1.0, MQTT and (from 4.4) STOMP traffic"
 
 
 class MissedTraffic(IntFlag):

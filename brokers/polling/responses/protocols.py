@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
-from brokers.metrics.counters.uncounted import UNCOUNTED, OtherProtocolCounts
+from brokers.metrics.counters.uncounted import UNCOUNTED, UNCOUNTED_TRAFFIC, OtherProtocolCounts
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.types import Scrape
@@ -62,7 +62,7 @@ def has_received_amqp10_messages(answers: Scrape) -> bool:
 def list_consumer_protocols(consumers: Iterable[Consumer]) -> dict[ObjectName, tuple[str, ...]]:
     """Return the AMQP versions of each queue's consumers, except Warren.
 
-    STOMP has 0-9-1 channels. An MQTT subscriber, or a consumer without statistics, counts as both versions.
+    A consumer without a channel or statistics counts as both versions. MQTT has no channels, nor has STOMP from 4.4.
     """
     found: dict[ObjectName, set[str]] = {}
     for consumer in consumers:
@@ -81,14 +81,14 @@ def _extract_label(label: re.Pattern[bytes], labels: bytes) -> bytes:
     return match[1] if match else b""
 
 
-def explain_missing_amqp10_and_mqtt_counts(snapshot: Snapshot) -> dict[str, str]:
-    """Return a note for each vhost and exchange metric that omits AMQP 1.0 and MQTT traffic.
+def explain_uncounted_traffic(snapshot: Snapshot) -> dict[str, str]:
+    """Return a note for each vhost and exchange metric that omits the traffic of other protocols.
 
     The result is keyed by metric name, and is empty if no queue has such traffic.
     """
     if not np.nan_to_num(snapshot.table(Kind.QUEUE).column(UNCOUNTED)).any():
         return {}
-    return dict.fromkeys(_SUMS, "RabbitMQ does not count AMQP 1.0 and MQTT traffic by vhost, exchange or queue.")
+    return dict.fromkeys(_SUMS, f"RabbitMQ does not count {UNCOUNTED_TRAFFIC} by vhost, exchange or queue.")
 
 
 def detect_amqp091_only_queues(consumers: Iterable[Consumer]) -> dict[ObjectName, bool]:

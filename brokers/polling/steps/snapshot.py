@@ -24,7 +24,7 @@ from brokers.polling.pacing.poll_schedule import Tier
 from brokers.polling.poll_context import PollContext
 from brokers.polling.responses.protocols import (
     count_non_amqp091_traffic,
-    explain_missing_amqp10_and_mqtt_counts,
+    explain_uncounted_traffic,
     has_received_amqp10_messages,
 )
 from brokers.polling.responses.streams import decode_stream_consumers
@@ -73,7 +73,7 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSna
         _explain_incomplete_totals(built)
         | _explain_unknown_metrics(poll, responses)
         | reasons.explain_metrics_skipped_on_large_broker(built.frame)
-        | explain_missing_amqp10_and_mqtt_counts(built.frame)
+        | explain_uncounted_traffic(built.frame)
     )
     return built
 

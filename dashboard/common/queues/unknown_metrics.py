@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable
 
-from brokers.metrics.counters.uncounted import COUNTERS, MissedTraffic
+from brokers.metrics.counters.uncounted import COUNTERS, UNCOUNTED_TRAFFIC, MissedTraffic
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.collected import COLLECTED_METRICS
 from brokers.metrics.series.metrics import Kind
@@ -18,7 +18,7 @@ _NO_BACKLOG = "This metric doesn’t apply to streams, which keep messages after
 _NO_CAPACITY = "Quorum queues don’t report this metric since RabbitMQ 4.3."
 _BELOW_ZERO = "RabbitMQ reported an incomplete or negative message count for this queue."
 _OF_DEPTH = frozenset({"ready", "unacked", "total", "growth", "drain_time", "drain_time_recent", "time_lag"})
-_NOT_COUNTED = "RabbitMQ doesn’t count AMQP 1.0 and MQTT traffic per queue."
+_NOT_COUNTED = f"RabbitMQ doesn’t count {UNCOUNTED_TRAFFIC} per queue."
 _NOT_COUNTED_OF_STREAM = "RabbitMQ doesn’t count deliveries per stream."
 # Metrics that need all counters to be known.
 _FROM_ALL = frozenset({"time_lag", "lag_source", "consumer_state", "failure_state", "failure_ratio"})
