@@ -24,6 +24,7 @@ from dashboard.common.queues.verdicts import FOUND_STATES, NO_VERDICT, QueueVerd
 _BEHIND_S = 30
 _WEIGHTS = {"critical": 3, "warning": 2, "notice": 1}
 _HEALTHY = frozenset({State.OK, State.IDLE, State.NEW})
+_SLOW_CONSUMERS = frozenset(STATE_BADGES[state] for state in (State.BEHIND, State.STARVED, State.STALLED))
 _CATCHING_UP = Badge("catching", "Catching up", "The backlog is shrinking.")
 _LAGGING = Badge("behind", "Lagging", "Consumers are behind, and the backlog is not shrinking.")
 DELETED = Badge("unknown", "Deleted", "The queue was just deleted. It will leave this list shortly.")
@@ -106,7 +107,7 @@ def select_badges(state: State, concerns: BadgeInputs) -> tuple[Badge, ...]:
             says = "A consumer has reached its prefetch limit and is not acking."
             extra.append(Badge("warning", word, says, "warning"))
     if state is State.OK and concerns.attendance is ConsumerPresence.UNATTENDED:
-        own = [_BETWEEN_RUNS]
+        own = [] if _SLOW_CONSUMERS.intersection(extra) else [_BETWEEN_RUNS]
     elif state is State.OK and concerns.is_behind:
         own = [_CATCHING_UP if concerns.growth <= -1 else _LAGGING]
     elif state in _HEALTHY and (extra or concerns.alert):
@@ -118,6 +119,9 @@ def select_badges(state: State, concerns: BadgeInputs) -> tuple[Badge, ...]:
     alerts = [_ALERTS[concerns.alert]] if concerns.alert else []
     # Among equals, the more specific badge comes first.
     ordered = [*own, *extra, *alerts] if state in {State.DOWN, State.MINORITY} else [*extra, *own, *alerts]
+    if concerns.attendance is ConsumerPresence.UNATTENDED:
+        # A state or problem can outlast the consumers that it describes.
+        ordered = list(dict.fromkeys(STATE_BADGES[State.STOPPED] if one in _SLOW_CONSUMERS else one for one in ordered))
     return tuple(sorted(ordered, key=lambda badge: -get_severity_weight(badge.edge or badge.tone)))
 
 

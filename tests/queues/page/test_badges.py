@@ -14,7 +14,7 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.common.queues.badges import BadgeInputs, ConsumerPresence, classify_consumer_presence, select_badges
-from dashboard.common.queues.state_names import Badge, State
+from dashboard.common.queues.state_names import STATE_BADGES, Badge, State
 from dashboard.common.queues.verdicts import NO_VERDICT, QueueVerdict
 from dashboard.queues.queries import status
 from dashboard.queues.queries.read_consumers_and_bindings import FetchedQueueDetails
@@ -24,6 +24,7 @@ from tests.support.cases import all_cases
 from tests.support.warren.notifying import queue_notifications
 from tests.support.warren.pages import Page, read_html
 
+BEHIND = QueueVerdict(State.PROBLEM, (STATE_BADGES[State.BEHIND],))
 FILLING = QueueVerdict(State.PROBLEM, (Badge("critical", "Full in 5 min", "", "critical"),))
 
 
@@ -37,6 +38,10 @@ FILLING = QueueVerdict(State.PROBLEM, (Badge("critical", "Full in 5 min", "", "c
         (State.OK, BadgeInputs(stuck=2, alert=3), ["Rule firing", "2 consumers stuck"]),
         (State.OK, BadgeInputs(is_behind=True, attendance=ConsumerPresence.UNATTENDED), ["Between runs"]),
         (State.OK, BadgeInputs(attendance=ConsumerPresence.POLLED), ["Polled"]),
+        (State.BEHIND, BadgeInputs(attendance=ConsumerPresence.POLLED), ["Falling behind"]),
+        (State.BEHIND, BadgeInputs(attendance=ConsumerPresence.UNATTENDED), ["No consumers"]),
+        (State.STOPPED, BadgeInputs(verdict=BEHIND, attendance=ConsumerPresence.UNATTENDED), ["No consumers"]),
+        (State.OK, BadgeInputs(verdict=BEHIND, attendance=ConsumerPresence.UNATTENDED), ["No consumers"]),
         (State.HOLDING, BadgeInputs(attendance=ConsumerPresence.UNATTENDED), ["Has dead letters"]),
         (State.STOPPED, BadgeInputs(verdict=FILLING), ["Full in 5 min", "No consumers"]),
         (State.DOWN, BadgeInputs(alert=3), ["Down", "Rule firing"]),
