@@ -29,6 +29,7 @@ class ReadableSeries:
     of: str
     # Whether the series is a member of a list, and was not added individually.
     is_listed: bool = False
+    is_deleted: bool = False
 
     @property
     def location(self) -> str:
@@ -48,7 +49,7 @@ def resolve_requested_series(
     An object that the user may not see gets the same error message as one that doesn't exist, so that its existence
     isn't revealed. `listed` holds the members of the chart's lists, with their object IDs if known.
     """
-    slots = _load_object_ids([*sources, *(source for source, slot in listed.items() if slot is None)])
+    slots, deleted = _load_object_ids([*sources, *(source for source, slot in listed.items() if slot is None)])
     slots |= {_get_object_lookup_key(source): slot for source, slot in listed.items() if slot is not None}
     readable: list[ReadableSeries] = []
     problems: list[str] = []
@@ -68,7 +69,8 @@ def resolve_requested_series(
                 )
                 continue
             subject = ChartTarget(broker.id, source.kind, (slot,), (source.measure,))
-            readable.append(ReadableSeries(source, subject, broker.name, get_object_name(source, broker.name)))
+            name, is_deleted = get_object_name(source, broker.name), _get_object_lookup_key(source) in deleted
+            readable.append(ReadableSeries(source, subject, broker.name, name, is_deleted=is_deleted))
     readable = [series if series.source in sources else replace(series, is_listed=True) for series in readable]
     return _add_object_type_to_ambiguous_names(readable), list(dict.fromkeys(problems))
 
@@ -116,7 +118,8 @@ def build_chart_lines(
             parts.append(format_display_name(source.vhost))
         if any(other.broker_id != source.broker_id for other in namesakes):
             parts.append(series.broker)
-        lines.append(ChartLine(_get_line_key(series, number), " · ".join(parts), measure))
+        name = " · ".join(parts) + (" (deleted)" if series.is_deleted else "")
+        lines.append(ChartLine(_get_line_key(series, number), name, measure))
     return lines
 
 
@@ -159,12 +162,16 @@ def _get_object_lookup_key(source: ChartSeries) -> _Place:
     return source.broker_id, source.kind.value, vhost, name
 
 
-def _load_object_ids(sources: Iterable[ChartSeries]) -> dict[_Place, int]:
+def _load_object_ids(sources: Iterable[ChartSeries]) -> tuple[dict[_Place, int], set[_Place]]:
+    """Return the IDs of the objects, and which of them have been deleted."""
     places = {_get_object_lookup_key(source) for source in sources if source.kind is not Kind.BROKER}
     slots: dict[_Place, int] = {}
+    deleted: set[_Place] = set()
     for broker_id, kind in sorted({place[:2] for place in places}):
         names = {place[3] for place in places if place[:2] == (broker_id, kind)}
         rows = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, name__in=names)
-        for vhost, name, slot in rows.values_list("vhost", "name", "slot"):
+        for vhost, name, slot, gone_ms in rows.values_list("vhost", "name", "slot", "gone_ms"):
             slots[broker_id, kind, vhost, name] = slot
-    return slots
+            if gone_ms is not None:
+                deleted.add((broker_id, kind, vhost, name))
+    return slots, deleted

@@ -86,6 +86,8 @@ def _read_series(rights: Rights, brokers: Sequence[VisibleBrokerState], source: 
     if not found:
         return _Reading(math.nan, problems[0])
     series, broker = found[0], by_id[source.broker_id]
+    if series.is_deleted:
+        return _Reading(math.nan, f"{series.of} was deleted", [broker.id])
     if not broker.has_fresh_data:
         return _Reading(math.nan, series.of, [broker.id], [_NO_DATA])
     return _Reading(read_latest_value(broker.snapshot, series.subject), series.of, [broker.id])

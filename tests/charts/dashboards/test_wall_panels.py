@@ -202,3 +202,14 @@ def test_stored_panel_needs_no_optional_fields(shop, user):
 def test_metric_menu_has_no_duplicates_or_internals():
     labels = [label for _, label in list_metric_choices("")]
     assert (labels[0], len(labels), "Tentative state" in labels) == ("Depth", len(set(labels)), False)
+
+
+def test_deleted_queue_does_not_look_like_an_outage(shop, user):
+    wall = store(a="s=ready:queue:1:mine:orders&show=number", b="s=ready:queue:1:mine:orders")
+    before = read_live(user, wall).shape
+    assert "deleted" not in signed_in(user).get(wall.get_absolute_url()).text
+    BrokerObject.objects.filter(name="orders").update(gone_ms=clock.now_ms())
+    page = signed_in(user).get(wall.get_absolute_url()).text
+    assert "orders was deleted" in page
+    assert "orders (deleted)" in page
+    assert read_live(user, wall).shape != before
