@@ -14,8 +14,11 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.charts.plots.chart_url import parse_chart_url
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace
+from dashboard.charts.plots.legend import build_legend_rows
 from dashboard.charts.queries.page import build_chart_page
 from dashboard.core.cells import View
+from dashboard.core.lag_accuracy import ABOUT, AT_LEAST, COUNTERS
 from dashboard.shell.live.topics import TOPICS
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.warren.pages import signed_in
@@ -149,3 +152,15 @@ def test_confirm_headline_leads_with_failures() -> None:
     cells = build_overview_view(make_user(None, Role.VIEWER), at_ms).cells
     texts = [cells[f"page.confirms{part}"].text for part in ("", ".detail", ".failures")]
     assert texts == ["12.0/s failing", "20.0/s published", "12.0/s returned"]
+
+
+@pytest.mark.parametrize(("source", "text"), [(COUNTERS, "45 s"), (AT_LEAST, "> 45 s"), (ABOUT, "~ 45 s")])
+def test_lag_legend_is_as_exact_as_the_headline(source: int, text: str) -> None:
+    at_ms, broker = now_ms(), make_broker("eu")
+    queue = snapshot_queue("a", "orders", ready=5, time_lag=45, lag_source=source, consumers=1)
+    for ago_ms in (10_000, 5_000, 0):
+        append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=at_ms - ago_ms)
+    view = build_overview_view(make_user(None, Role.VIEWER), at_ms)
+    chart = ChartDefinition("lag", "", "", Axis.SECONDS, (Trace("q0", "orders", ""),), floor=5)
+    [(_, legend)] = build_legend_rows(chart, view.charts["lag"])
+    assert legend == view.cells["page.lag"].text == text

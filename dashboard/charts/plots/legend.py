@@ -2,10 +2,12 @@
 
 import math
 from collections.abc import Callable
+from functools import partial
 
 from brokers.core.text import formats
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace
 from dashboard.core.cells import ChartPoints
+from dashboard.core.lag_accuracy import format_lag_with_accuracy
 
 _FORMATS: dict[Axis | None, Callable[[float], str]] = {
     Axis.STOCK: formats.format_count,
@@ -28,6 +30,8 @@ def build_legend_rows(figure: ChartDefinition, points: ChartPoints | None) -> li
         column = values.get(f"{trace.metric}:latest", values.get(trace.metric))
         latest = float(column[-1]) if column is not None and len(column) else math.nan
         write = _FORMATS.get(figure.right if trace.right else figure.axis)
+        if (source := values.get(f"{trace.metric}:source")) is not None:
+            write = partial(format_lag_with_accuracy, source=float(source[-1]))
         rows.append((trace, write(latest) if write and math.isfinite(latest) else ""))
     return rows
 

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import cache, partial
 
 import numpy as np
@@ -36,18 +37,21 @@ def add_latest_line_values(
 ) -> ChartPoints:
     """Add the column `LINE:latest`, which ends with the latest poll's value, or with NaN during an outage.
 
-    A line's targets are summed.
+    A line's targets are summed. A line of consumer lag also gets `LINE:source`, which ends with its `lag_source`.
     """
     if not window.is_rolling or not len(points.times_ms):
         return points
     get_snapshot = cache(partial(_get_current_snapshot, now_ms=window.end_ms))
-    latest = {}
+    latest, sources = {}, {}
     for key, line in lines.items():
         targets = line if isinstance(line, tuple) else (line,)
         if targets and key in points.columns:
             values = [read_latest_value(get_snapshot(target.broker_id), target) for target in targets]
             latest[key] = float(sum_over_brokers(targets[0].metrics[0], np.array(values)))
-    return _add_columns(points, latest)
+            if targets[0].metrics[0] == "time_lag" and len(targets) == 1 and len(targets[0].slots) == 1:
+                source = replace(targets[0], metrics=("lag_source",))
+                sources[key] = read_latest_value(get_snapshot(source.broker_id), source)
+    return _add_columns(_add_columns(points, latest), sources, "source")
 
 
 def sum_over_brokers(metric: str, values: NDArray[np.float64]) -> NDArray[np.float64]:
@@ -59,10 +63,10 @@ def sum_over_brokers(metric: str, values: NDArray[np.float64]) -> NDArray[np.flo
     return np.where(known > 0, known, total)
 
 
-def _add_columns(points: ChartPoints, latest: Mapping[str, float]) -> ChartPoints:
+def _add_columns(points: ChartPoints, latest: Mapping[str, float], part: str = "latest") -> ChartPoints:
     if not len(points.times_ms):
         return points
-    own = {f"{key}:latest": latest[key] for key in points.columns if key in latest}
+    own = {f"{key}:{part}": latest[key] for key in points.columns if key in latest}
     columns = np.full((len(own), len(points.times_ms)), np.nan)
     columns[:, -1] = list(own.values())
     return ChartPoints(points.times_ms, points.columns | dict(zip(own, columns, strict=True)))

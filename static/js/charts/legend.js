@@ -6,6 +6,9 @@ import { formatter } from "./words.js";
 
 // A panel's legend with up to this many rows keeps its order.
 const MAX_UNSORTED = 3;
+// Values of the metric `lag_source`.
+const LAG_AT_LEAST = 3;
+const LAG_ABOUT = 4;
 
 /** Handle the input on all legends. `redraw` is called with the chart that has changed. */
 export function watchLegends(chartsByKey, redraw) {
@@ -67,9 +70,17 @@ export function updateLegend(chart, index, nearest) {
     const format = formatter(trace.right ? chart.figure.right : chart.figure.axis);
     for (const [part, value] of Object.entries(values)) {
       const cell = row.querySelector(`[data-chart-${part}]`);
-      if (cell) setValue(cell, hasValue(value) ? format(value) : null, trace);
+      const sign = part === "last" && index === null ? getAccuracySign(chart, trace, value) : "";
+      if (cell) setValue(cell, hasValue(value) ? sign + format(value) : null, trace);
     }
   });
+}
+
+/** Mark the latest consumer lag as a lower bound or an estimate, as dashboard/core/lag_accuracy.py does. */
+function getAccuracySign(chart, trace, lag) {
+  const source = chart.range === chart.period ? getColumn(chart, trace, "source")?.at(-1) : null;
+  if (source === LAG_AT_LEAST && lag > 0) return "> ";
+  return source === LAG_ABOUT ? "~ " : "";
 }
 
 // Sort a long legend by its latest values. Rows stay in place while the user points at them or tabs through.
