@@ -22,11 +22,6 @@ from dashboard.charts.queries.page import (
     read_live_points,
 )
 from dashboard.charts.queries.scope import parse_query_scope
-from dashboard.common.metrics.data_age import (
-    StaleDataWarning,
-    build_stale_data_warning,
-    load_brokers_with_status_fields,
-)
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core.batch import run_query_or_reuse_stale_result
 from dashboard.core.cells import Cells, View, hash_static_content
@@ -90,7 +85,8 @@ class DashboardPage:
     dashboard: Dashboard
     panels: tuple[ShownPanel, ...]
     window: Window
-    stale: StaleDataWarning
+    # The brokers whose data is shown.
+    broker_ids: frozenset[int]
     may_edit: bool
     # The time of the latest poll that is shown.
     at_ms: int
@@ -115,7 +111,7 @@ class DashboardPage:
         header = self.dashboard.name, self.dashboard.shared, self.may_edit, self.hidden_count
         # Beside a fixed range, numbers and problems are labeled as current.
         has_now_labels = not self.window.is_rolling and len(self.charts) < len(self.panels)
-        return hash_static_content(header, panels, has_now_labels, self.stale.shape)
+        return hash_static_content(header, panels, has_now_labels, sorted(self.broker_ids))
 
     def build_charts(self, zone: str) -> Charts:
         # Panels share most markers, so the page holds each only once.
@@ -174,10 +170,8 @@ def build_dashboard_page(
     # A list can cover many brokers. Only those with a line count, unless missing data leaves no lines at all.
     charted = {broker_id for one in panels for broker_id in one.broker_ids}
     charted = charted or {broker.id for one in panels if one.chart for broker in one.chart.brokers}
-    rows = [broker for broker in load_brokers_with_status_fields() if broker.pk in charted]
-    stale = build_stale_data_warning(rights, rows, now_ms, include_paused=True)
     at_ms = max((broker.at_ms or 0 for broker in brokers if broker.id in charted), default=0)
-    return DashboardPage(dashboard, tuple(panels), window, stale, viewer.may_edit(dashboard), at_ms)
+    return DashboardPage(dashboard, tuple(panels), window, frozenset(charted), viewer.may_edit(dashboard), at_ms)
 
 
 def _read_markers(
@@ -215,7 +209,7 @@ def build_live_dashboard_view(rights: Rights, params: Mapping[str, str], zone: d
         return View(cells={}, shape=UNAVAILABLE_SHAPE)
     page = build_dashboard_page(viewer, dashboard, params, zone)
     return View(
-        cells={**page.stale.cells, **{key: cell for one in page.panels for key, cell in one.cells.items()}},
+        cells={key: cell for one in page.panels for key, cell in one.cells.items()},
         charts={key: points for chart in page.charts for key, points in read_live_points(chart).items()},
         at_ms=page.at_ms,
         shape=page.content_hash,

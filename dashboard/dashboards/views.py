@@ -18,6 +18,7 @@ from brokers.core.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.charts.plots.chart_url import ChartUrl
+from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
 from dashboard.core.batch import share_results_within_request
 from dashboard.core.cells import hash_static_content
 from dashboard.core.forms.base import Form
@@ -64,6 +65,9 @@ def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     context = {
         "page": page,
         "dashboard": dashboard,
+        "own_brokers_warning": build_stale_data_warning(
+            viewer.rights, load_brokers_with_status_fields(), viewer.now_ms, page.broker_ids
+        ),
         "charts": page.build_charts(timezone.get_current_timezone_name()),
         "params": {
             "dashboard": key,

@@ -338,15 +338,16 @@ class Navigation:
 
     @cached_property
     def stale_data_warning(self) -> StaleDataWarning | None:
-        """A warning about brokers whose data is out of date.
+        """The age of the brokers' data, and a warning if it is out of date.
 
-        None if all data is current, or if the page doesn't show data from brokers.
+        None if the page doesn't show data from brokers, or if its view passes `own_brokers_warning` to the template.
         """
         broker_id = self._in_url.broker_id
         shown = self._page_uses_selected_broker or broker_id is not None or self._url_name == "brokers"
         if not shown or self._is_scoped_subpage or self._url_name in _FORMS:
             return None
-        return build_stale_data_warning(self.rights, self._rows.values(), self._now_ms, broker_id)
+        broker_ids = [broker_id] if broker_id else None
+        return build_stale_data_warning(self.rights, self._rows.values(), self._now_ms, broker_ids)
 
 
 def navigation_context(request: HttpRequest) -> dict[str, Any]:

@@ -243,6 +243,8 @@ def test_rule_without_values_shows_no_data() -> None:
         evaluate_rules(broker.id)
     for after_ms, said in ((60_000, ["Normal"] * 3), (1_505_000, ["Normal", "No data", "No data"])):
         assert list_rule_states(Rule.objects.order_by("name"), START + after_ms) == said
+    PollState.objects.update(failures=2)
+    assert list_rule_states(Rule.objects.order_by("name"), START + 60_000) == ["No data"] * 3
 
 
 def test_alert_resolves_when_its_queue_no_longer_matches() -> None:

@@ -149,7 +149,7 @@ def test_pages_name_redis(settings: Any, monkeypatch: pytest.MonkeyPatch, client
             time.sleep(0.5)
     assert responded_during_check
     page = read_page()
-    assert "· Redis unavailable" in page
+    assert "<b>Redis unavailable" in page
     assert f"use Redis at {host}/0" in page
     assert "Start it with" not in page
     assert "hunter2" not in page

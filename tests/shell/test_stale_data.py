@@ -16,6 +16,11 @@ from brokers.polling.pacing.poll_schedule import Tier
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
+from dashboard.common.metrics.data_age import (
+    StaleDataWarning,
+    build_stale_data_warning,
+    load_brokers_with_status_fields,
+)
 from dashboard.shell.live.topics import TOPICS
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.warren.pages import read_html
@@ -51,9 +56,8 @@ def test_broker_pages_show_the_stale_data_warning() -> None:
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
     for path in (*PAGES, *(f"/brokers/{slow.pk}{one}" for one in OWN_PAGES)):
-        assert warnings(client, path) == ["Data is AGE old · production", "production is responding slowly. Late!"], (
-            path
-        )
+        cause = "production is responding slowly"
+        assert warnings(client, path) == [f"{cause} · Data is AGE old", f"{cause}. Late!"], path
     assert warnings(client, "/settings/members") == []
 
 
@@ -63,13 +67,15 @@ def test_broker_pages_show_the_stale_data_warning() -> None:
         ({"last_tick_ms": 0, "claimed_until_ms": 0}, "The collector is not polling shop"),
         ({"failures": 1, "error_kind": "refused"}, "shop is not responding"),
         ({"failures": 3, "error_kind": "too_slow"}, "shop is not responding"),
+        ({"failures": 3, "error_kind": "unauthorised"}, "shop is rejecting Warren’s credentials"),
+        ({"failures": 3, "error_kind": "tls_expired"}, "The TLS connection to shop failed"),
     ],
 )
 def test_stale_data_warning_includes_the_cause(state: dict[str, Any], says: str) -> None:
     broker = polled("shop", 60, **{"last_tick_ms": now_ms(), **state})
     client = Client()
     client.force_login(make_user("v", (Role.VIEWER, broker, "mine")))
-    assert warnings(client, f"/brokers/{broker.pk}") == ["Data is AGE old · shop", f"{says}."]
+    assert warnings(client, f"/brokers/{broker.pk}") == [f"{says} · Data is AGE old", f"{says}."]
 
 
 def test_paused_warning_appears_only_on_that_brokers_pages() -> None:
@@ -79,7 +85,7 @@ def test_paused_warning_appears_only_on_that_brokers_pages() -> None:
     client.force_login(make_user("v", Role.VIEWER))
     assert warnings(client, "/") == []
     assert warnings(client, f"/brokers/{broker.pk}") == [
-        "Data is AGE old · shop",
+        "Polling of shop is paused · Data is AGE old",
         "Polling of shop is paused. Resume polling in Settings › Brokers.",
     ]
 
@@ -94,8 +100,27 @@ def test_live_page_is_rerendered_when_data_becomes_stale() -> None:
     well = view()
     PollState.objects.update(last_ok_ms=now_ms() - 900_000)
     old = view()
-    assert (well.cells["late.age"].text, len(old.cells)) == ("a few seconds", 2)
+    assert well.cells["late.age"].text == "a few seconds"
+    assert (well.cells["late.updated"].state, old.cells["late.updated"].state) == ("", "stale")
     assert well.shape != old.shape == view().shape
+
+
+def test_warning_covers_only_the_requested_brokers_that_the_user_can_see() -> None:
+    shop = polled("shop", 2)
+    mine, other, hidden = (polled(name, 130, last_tick_ms=now_ms()) for name in ("mine", "other", "hidden"))
+    rights = load_rights(make_user("v", *((Role.VIEWER, one, "mine") for one in (shop, mine, other))))
+
+    def build(*brokers: Broker) -> StaleDataWarning:
+        ids = [one.pk for one in brokers]
+        return build_stale_data_warning(rights, load_brokers_with_status_fields(), now_ms(), ids)
+
+    assert build(shop, hidden).brokers == ()
+    assert build(shop, mine).cause == "Polling of mine is behind"
+    warning = build(shop, mine, other, hidden)
+    assert warning.cause == "Polling of mine is behind (1 more broker affected)"
+    assert now_ms() - warning.cells["late.updated"].since_ms < 100_000
+    params = {"brokers": [*warning.params["brokers"], "1", None, []]}
+    assert TOPICS["late"].view(rights, params, None, now_ms()).shape == warning.shape
 
 
 def test_large_broker_shows_the_age_of_its_rates() -> None:

@@ -16,6 +16,7 @@ from brokers.core.clock import WEEK_MS
 from brokers.core.large_tables import Unindexed
 from brokers.core.text import formats
 from brokers.metrics.series.metrics import Kind
+from brokers.polling.state import UNREACHABLE_FAILURES
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
@@ -71,13 +72,16 @@ def build_rule_rows(
     for rule_id, state, number in standing.annotate(number=Count("pk")):
         counts.setdefault(rule_id, Counter())[state] += number
     known_ms: Counter[int] = Counter()
-    for by_rule in Watch.objects.filter(broker__paused=False).values_list("known_ms", flat=True):
+    watches = Watch.objects.filter(broker__paused=False).values_list("known_ms", "broker__poll_state__failures")
+    reachable = [by_rule for by_rule, failures in watches if (failures or 0) < UNREACHABLE_FAILURES]
+    are_all_unreachable = bool(watches) and not reachable
+    for by_rule in reachable:
         for rule_id, at_ms in by_rule.items():
             known_ms[int(rule_id)] = max(known_ms[int(rule_id)], at_ms)
     rows = []
     check = PatternCheck()
     for rule in rules:
-        knows = max(known_ms[rule.pk], rule.changed_ms) > now_ms - _UNKNOWN_MS
+        knows = not are_all_unreachable and max(known_ms[rule.pk], rule.changed_ms) > now_ms - _UNKNOWN_MS
         word, icon = _get_state_label_and_icon(rule, counts.get(rule.pk, Counter()), knows=knows)
         fix_url = reverse("pages:alert_rule", args=[rule.pk]) if reader.access.may_edit(rule) else ""
         recipients = replace(reader.describe_rule(rule), fix_url=fix_url) if rule.enabled else None

@@ -22,6 +22,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.cluster.queries.nodes.charts import build_broker_charts, read_broker_chart_points
 from dashboard.cluster.queries.nodes.cluster import fetch_cluster_page, fetch_node_page, fetch_restart_checks
 from dashboard.cluster.queries.nodes.exchanges import build_column_headers
+from dashboard.cluster.queries.nodes.nodes import build_node_table_cells
 from dashboard.cluster.queries.nodes.page import build_broker_page
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 
@@ -71,10 +72,11 @@ def node_view(request: HttpRequest, broker_id: int) -> HttpResponse:
         return _fetch_data_and_render_page(
             request, "cluster/node.html", context, lambda: fetch_node_page(context["broker"], name)
         )
+    facts = _get_broker_state_or_404(request, broker_id)
+    context["cells"] = build_node_table_cells(facts)
+    context["state_key"] = next((f"n.{broker_id}.{node.slot}.state" for node in facts.nodes if node.name == name), "")
     if context["may_manage"]:
-        context["offers"] = _list_supported_operations(
-            _get_broker_state_or_404(request, broker_id), "node.grow", "node.shrink"
-        )
+        context["offers"] = _list_supported_operations(facts, "node.grow", "node.shrink")
     return render(request, "cluster/node_page.html", context)
 
 

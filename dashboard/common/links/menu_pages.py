@@ -47,7 +47,7 @@ class Page:
     keeps_filters: bool = False
     # The page has no URL for one broker, but starts with the scope in `?broker=` and `?vhost=`.
     scope_in_query: bool = False
-    # The URL name of a subpage that also follows these parameters, and warns about stale data itself.
+    # The URL name of a subpage that also follows these parameters, but can show other brokers too.
     scoped_subpage: str = ""
     # The manual's page, if it isn't the section's.
     manual: str = ""

@@ -175,16 +175,6 @@ class ListPage[Q: ListQuery]:
         return self.broker is not None and self.broker.is_polling_behind
 
     @property
-    def has_metrics(self) -> bool:
-        """Whether any broker has reported metrics, however old."""
-        return any(facts.at_ms for facts in self.all_facts)
-
-    @property
-    def data_age_key(self) -> str:
-        """The key of the live-updating element that shows how old the metrics are."""
-        return f"b.{self.broker.id}.age" if self.broker else "page.age"
-
-    @property
     def csv_url(self) -> str:
         """The URL that exports all matching rows as CSV."""
         query = self.params.build_query_string(page=1)

@@ -20,7 +20,6 @@ from dashboard.common.lists.listing import Listing, Row, RowCell, RowData, Sized
 from dashboard.common.lists.page import ListPage, find_inaccessible_vhosts
 from dashboard.common.lists.query import ListQuery
 from dashboard.common.lists.selection import compute_page_number_and_count
-from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.core.batch import get_batch_cache, run_query_once_per_batch
 from dashboard.core.cells import Cell, Cells
@@ -80,7 +79,7 @@ def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
         },
         "page.total": Cell(text=listing.format_count_with_noun(total)),
         "page.range": Cell(text=_format_row_range(page, query.page_size, len(shown))),
-        **_build_data_age_cells(all_facts, broker),
+        **{f"b.{facts.id}.last": Cell(since_ms=facts.at_ms) for facts in all_facts if not facts.has_fresh_data},
     }
     marks = {facts.id: facts for facts in all_facts} if several else {}
     offers = _list_permitted_operations(listing.operations, rights, all_facts, query.vhost)
@@ -190,20 +189,3 @@ def _get_empty_list_reason(all_facts: Sequence[VisibleBrokerState], vhost: str) 
     if not any(facts.vhosts for facts in all_facts):
         return "no_vhost"
     return "closed" if any(find_inaccessible_vhosts(facts, vhost) for facts in all_facts) else "empty"
-
-
-def _build_data_age_cells(all_facts: Sequence[VisibleBrokerState], broker: VisibleBrokerState | None) -> Cells:
-    """Return the live-updating values that show how old each broker's metrics are."""
-    if broker is not None:
-        return {f"b.{broker.id}.age": cell_builders.build_data_age_cell(broker)}
-    moments = [facts.at_ms for facts in all_facts if facts.at_ms]
-    if not moments:
-        return {}
-    fresh = [facts.at_ms for facts in all_facts if facts.at_ms and facts.has_fresh_data]
-    # Each unresponsive broker gets a note with the age of its metrics.
-    silent = {
-        f"b.{facts.id}.last": Cell(since_ms=facts.at_ms)
-        for facts in all_facts
-        if facts.at_ms and not facts.has_fresh_data
-    }
-    return {"page.age": Cell(since_ms=min(fresh or moments), state="" if fresh else "stale"), **silent}

@@ -1,12 +1,13 @@
-"""Builds the warning that pages show when a broker's data is out of date.
+"""Builds what the page frame shows about the brokers' data: its age, and a warning if it is out of date.
 
 This module also reports the age of rates and consumer counts. On large brokers, these can be older than the other data,
 because they are polled less often.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from brokers.core.text.wording import format_quantity
 from brokers.polling.models import PollState
 from brokers.polling.pacing import last_readings
 from brokers.polling.pacing.poll_schedule import Tier
@@ -26,6 +27,13 @@ from dashboard.core.cells import Cell, Cells, View, hash_static_content
 _NAMED = 3
 # The age of metrics that are read at least this often is not shown.
 _OFTEN_MS = 15_000
+# The failures of a broker that does respond.
+_FAILURES: dict[str, str] = {
+    **{kind: "The TLS connection to {} failed" for kind in ErrorKind if kind.startswith(ErrorKind.TLS)},
+    ErrorKind.UNAUTHORISED: "{} is rejecting Warren’s credentials",
+    ErrorKind.FORBIDDEN: "{} is denying Warren access",
+    ErrorKind.SERVER_ERROR: "{} is returning errors",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,16 +44,10 @@ class StaleBroker:
     """
 
     id: int
-    name: str
     at_ms: int | None
     cause: str
     more: str
     may_try: bool
-
-    @property
-    def key(self) -> str:
-        """The key that identifies the age of the broker's data in live updates."""
-        return f"late.{self.id}.age"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,14 +55,16 @@ class StaleDataWarning:
     """A warning that lists the brokers whose data is out of date.
 
     - `others`: the number of additional affected brokers that didn't fit in the list.
-    - `broker_id`: the page's broker, if the page shows only one.
-    - `read_ms`: when that broker's rates and consumer counts were last polled.
+    - `broker_ids`: the page's brokers, or None if it shows all.
+    - `current_ms`: the time of the oldest data that is not out of date, or None if there is no such data.
+    - `read_ms`: when the rates and consumer counts of the page's only broker were last polled.
     - `shared_cause`: a label for a problem in Warren that affects all brokers.
     """
 
     brokers: tuple[StaleBroker, ...]
     others: int = 0
-    broker_id: int | None = None
+    broker_ids: Collection[int] | None = None
+    current_ms: int | None = None
     read_ms: Mapping[str, int] = field(default_factory=dict)
     shared_cause: str = ""
 
@@ -70,29 +74,35 @@ class StaleDataWarning:
         return min((broker.at_ms for broker in self.brokers if broker.at_ms), default=None)
 
     @property
-    def broker_name_or_count(self) -> str:
-        """The name of the affected broker, or text such as "3 brokers" if there are several."""
-        count = len(self.brokers) + self.others
-        return self.brokers[0].name if count == 1 else f"{count} brokers"
+    def cause(self) -> str:
+        """The first broker's cause, and the number of other affected brokers."""
+        cause = self.shared_cause or self.brokers[0].cause
+        others = len(self.brokers) + self.others - 1
+        return f"{cause} ({format_quantity(others, 'more broker')} affected)" if others else cause
 
     @property
     def cells(self) -> Cells:
-        """The age of each broker's data, for live display."""
-        late = {broker.key: Cell(since_ms=broker.at_ms) for broker in self.brokers if broker.at_ms}
+        """The ages, for live display."""
+        cells = {key: Cell(since_ms=at_ms) for key, at_ms in self.read_ms.items()}
         # Always send this cell, because the warning stays visible briefly after the delay has ended.
-        late["late.age"] = Cell(since_ms=self.oldest_ms) if self.oldest_ms else Cell(text="a few seconds")
-        return late | {key: Cell(since_ms=at_ms) for key, at_ms in self.read_ms.items()}
+        cells["late.age"] = Cell(since_ms=self.oldest_ms) if self.oldest_ms else Cell(text="a few seconds")
+        if self.current_ms:
+            cells["late.updated"] = Cell(since_ms=self.current_ms)
+        elif self.oldest_ms:
+            cells["late.updated"] = Cell(since_ms=self.oldest_ms, state="stale")
+        return cells
 
     @property
-    def params(self) -> dict[str, int]:
+    def params(self) -> dict[str, list[int]]:
         """The parameters of the page's live subscription."""
-        return {"broker": self.broker_id} if self.broker_id else {}
+        return {} if self.broker_ids is None else {"brokers": sorted(self.broker_ids)}
 
     @property
     def shape(self) -> str:
         """A hash of the warning's static content. If the hash changes, the warning is rendered again."""
         return hash_static_content(
             self.others,
+            self.current_ms is None,
             self.shared_cause,
             list(self.read_ms),
             [(broker.id, broker.at_ms is None, broker.cause, broker.more) for broker in self.brokers],
@@ -121,25 +131,29 @@ def load_brokers_with_status_fields() -> Iterable[Broker]:
 
 
 def build_stale_data_warning(
-    rights: Rights, rows: Iterable[Broker], now_ms: int, broker_id: int | None = None, *, include_paused: bool = False
+    rights: Rights, rows: Iterable[Broker], now_ms: int, broker_ids: Collection[int] | None = None
 ) -> StaleDataWarning:
     """Return a warning about the brokers whose data is out of date, among those that the user can see.
 
-    If `broker_id` is given, only that broker is checked. A paused broker is reported only in this case or with
-    `include_paused`, because pausing is intentional.
+    If `broker_ids` is given, only those brokers are checked. A paused broker is reported only in this case, because
+    pausing is intentional.
     """
-    conditions = {Condition.LATE, Condition.UNREACHABLE, *([Condition.PAUSED] if broker_id or include_paused else [])}
-    late, read, shared_cause = [], {}, ""
+    conditions = {Condition.LATE, Condition.UNREACHABLE, *([] if broker_ids is None else [Condition.PAUSED])}
+    late, current, read, shared_cause = [], [], {}, ""
     for row in rows:
-        if rights.can_see_broker(row.pk) and broker_id in {None, row.pk}:
-            state = get_broker_state(row, now_ms)
-            if state.condition in conditions or find_redis_cause(state):
-                late.append(_build_stale_broker(rights, row, add_redis_cause(state)))
-                if state.collector_stopped and get_redis_outage():
-                    shared_cause = UNAVAILABLE
-            elif broker_id:
+        if not rights.can_see_broker(row.pk) or (broker_ids is not None and row.pk not in broker_ids):
+            continue
+        state = get_broker_state(row, now_ms)
+        if state.condition in conditions or find_redis_cause(state):
+            late.append(_build_stale_broker(rights, row, add_redis_cause(state)))
+            if state.collector_stopped and get_redis_outage():
+                shared_cause = UNAVAILABLE
+        elif state.condition is Condition.LIVE and state.since_ms:
+            current.append(state.since_ms)
+            if broker_ids and len(broker_ids) == 1:
                 read = _get_last_read_times(row)
-    return StaleDataWarning(tuple(late[:_NAMED]), max(0, len(late) - _NAMED), broker_id, read, shared_cause)
+    others = max(0, len(late) - _NAMED)
+    return StaleDataWarning(tuple(late[:_NAMED]), others, broker_ids, min(current, default=None), read, shared_cause)
 
 
 def _get_last_read_times(row: Broker) -> dict[str, int]:
@@ -147,11 +161,7 @@ def _get_last_read_times(row: Broker) -> dict[str, int]:
 
     Each time is included only if those metrics are polled infrequently.
     """
-    last = (
-        last_readings.decode_last_fetches(row.poll_state.pace)
-        if hasattr(row, "poll_state")
-        else last_readings.LastFetches()
-    )
+    last = last_readings.decode_last_fetches(row.poll_state.pace)
     lists = last.get_last_fetch(Tier.LISTS)
     read = {
         "rates": lists if lists.every_ms else last.get_last_fetch(Tier.COUNTERS),
@@ -171,7 +181,6 @@ def _build_stale_broker(rights: Rights, row: Broker, state: BrokerState) -> Stal
     may_try = not paused and rights.has_role(Role.OPERATOR, row.pk)
     return StaleBroker(
         row.pk,
-        row.name,
         poll.last_ok_ms if poll else None,
         explain_why_data_is_stale(row.name, state, poll),
         more,
@@ -189,5 +198,6 @@ def explain_why_data_is_stale(name: str, state: BrokerState, poll: PollState | N
         return f"The collector is not polling {name}"
     if poll is None or not poll.failures:
         return f"Polling of {name} is behind"
-    slow = poll.error_kind == ErrorKind.TOO_SLOW
-    return f"{name} is responding slowly" if slow and state.condition is Condition.LATE else f"{name} is not responding"
+    if poll.error_kind == ErrorKind.TOO_SLOW and state.condition is Condition.LATE:
+        return f"{name} is responding slowly"
+    return _FAILURES.get(poll.error_kind, "{} is not responding").format(name)

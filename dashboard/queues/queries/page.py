@@ -110,12 +110,7 @@ class QueuePage:
             queue.detail,
             self.dead_letter_queues,
         )
-        return hash_static_content(
-            own,
-            [(badge.icon, badge.word) for badge in self.status.badges],
-            self.status.lines,
-            self.thresholds,
-        )
+        return hash_static_content(own, self.status.badge_shape, self.status.lines, self.thresholds)
 
 
 def build_queue_page(
@@ -171,7 +166,6 @@ def build_queue_page(
         f"{queue.key}.state": Cell(text=status.badges[0].word, state=status.badges[0].icon),
         "page.says": Cell(text=standing.description),
         "page.evidence": Cell(text=standing.evidence, hidden=not standing.evidence),
-        "page.age": cell_builders.build_data_age_cell(facts),
     }
     if not (queue.stale or gone or queue.is_collected):
         cells |= _build_usual_range_captions(queue, now_ms)

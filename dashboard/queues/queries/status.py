@@ -22,7 +22,7 @@ from dashboard.common.queues.badges import (
 from dashboard.common.queues.state_names import Badge, State
 from dashboard.common.queues.verdicts import FOUND_STATES
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.core.cells import Cell, Cells
+from dashboard.core.cells import Cell, Cells, hash_static_content
 from dashboard.problems.queries.open_problems import list_problems_for_object
 from dashboard.problems.queries.queue_rows import build_queue_rows, build_wider_loss_rows
 from dashboard.problems.queries.row import ProblemRow
@@ -59,6 +59,10 @@ class QueueStatus:
     badges: tuple[Badge, ...]
     lines: tuple[StatusMessage, ...]
     cells: Cells
+
+    @property
+    def badge_shape(self) -> str:
+        return hash_static_content([(badge.icon, badge.word) for badge in self.badges])
 
 
 def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueStateSummary, now_ms: int) -> QueueStatus:

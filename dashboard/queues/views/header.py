@@ -33,7 +33,8 @@ def build_header_context(
         "queue": queue,
         "tab": tab,
         "query": urlencode({"vhost": queue.vhost, "name": queue.name}),
-        "badges": page.status.badges,
+        "status": page.status,
+        "params": {"broker": queue.facts.id, "vhost": queue.vhost, "name": queue.name},
         "ownership": owners.get_queue_ownership(
             Broker(pk=queue.facts.id, name=queue.facts.name), queue.vhost, queue.name
         ),

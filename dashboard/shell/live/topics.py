@@ -25,7 +25,7 @@ from dashboard.cluster.queries.nodes.page import build_broker_page
 from dashboard.cluster.queries.status_page import build_status_page
 from dashboard.common.lists.page_builder import build_list_page
 from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
-from dashboard.common.queues.visible_queue import find_queue
+from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.core.batch import run_query_or_reuse_stale_result
 from dashboard.core.cells import View
 from dashboard.core.ids import parse_id
@@ -150,16 +150,22 @@ def _build_broker_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: 
     return msgspec.structs.replace(page.build_live_view(), charts=charts)
 
 
+def _require_queue(rights: Rights, params: Params, now_ms: int) -> VisibleQueue:
+    vhost, name = _get_text_param(params, "vhost"), _get_text_param(params, "name")
+    queue = find_queue(rights, _require_broker_id(params), vhost, name, now_ms)
+    if queue is None:
+        raise SubscriptionRefused("Queue not found, or you don't have access to it.")
+    return queue
+
+
 def _build_queue_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """Return the live data for the queue identified by the `broker`, `vhost` and `name` parameters.
 
     The data includes the points for the queue's charts, as selected by the `range` and optional `chart` parameters.
     """
-    vhost, name, span, chart = (_get_text_param(params, key) for key in ("vhost", "name", "range", "chart"))
-    queue = find_queue(rights, _require_broker_id(params), vhost, name, now_ms)
-    if queue is None:
-        raise SubscriptionRefused("Queue not found, or you don't have access to it.")
-    target = TimelineTarget(queue.facts.id, vhost, "queue", name)
+    span, chart = _get_text_param(params, "range"), _get_text_param(params, "chart")
+    queue = _require_queue(rights, params, now_ms)
+    target = TimelineTarget(queue.facts.id, queue.vhost, "queue", queue.name)
     marks = run_query_or_reuse_stale_result(
         ("markers", target), timezone.override(zone)(lambda: list_chart_markers(rights, [target]))
     )
@@ -173,10 +179,23 @@ def _build_queue_numbers(rights: Rights, params: Params, _zone: dt.tzinfo, now_m
     return (build_live_queue_numbers(queue) if queue else None) or View({})
 
 
+def _build_queue_badges_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Build a live update that only signals that the badges in a queue's header have changed."""
+    page = build_queue_page(rights, _require_queue(rights, params, now_ms), zone, now_ms, only_first_screen=True)
+    return View({}, shape=page.status.badge_shape)
+
+
+def _get_broker_ids_in_frame(params: Params) -> frozenset[int] | None:
+    """Return the brokers that `params` lists in `brokers`, or the one in `broker`, or None for all brokers."""
+    listed = params.get("brokers")
+    if not isinstance(listed, list):
+        return _get_subscribed_broker_ids(params)
+    return frozenset(one for one in listed if isinstance(one, int))
+
+
 def _build_stale_data_warning_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
-    return build_stale_data_warning(
-        rights, load_brokers_with_status_fields(), now_ms, _parse_optional_broker_id(params)
-    ).build_live_view()
+    rows = load_brokers_with_status_fields()
+    return build_stale_data_warning(rights, rows, now_ms, _get_broker_ids_in_frame(params)).build_live_view()
 
 
 def _build_charts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
@@ -290,10 +309,11 @@ TOPICS: dict[str, Topic] = {
     ),
     "problem": Topic(_build_problem_view),
     "timeline": Topic(_build_timeline_view),
-    "late": Topic(_build_stale_data_warning_view),
+    "late": Topic(_build_stale_data_warning_view, _get_broker_ids_in_frame),
     "broker": Topic(_build_broker_view),
     "collector": Topic(lambda rights, _params, _zone, now_ms: build_status_page(rights, now_ms).build_live_view()),
     "queue": Topic(_build_queue_view, numbers=_build_queue_numbers),
+    "queue_badges": Topic(_build_queue_badges_view),
     "queues": Topic(_build_view_function_for_list("queues")),
     "list": Topic(_build_list_view),
     "dead_letters": Topic(_build_view_function_for_list("dead_letters")),

@@ -1,5 +1,6 @@
 // Fetches the page again and merges the differences: when its shape (the set of notes and warnings) or the rows of a
-// list change, or when a poll's response has the event `warren:refresh` (see dashboard/core/in_place.py).
+// list change, when a poll's response has the event `warren:refresh` (see dashboard/core/in_place.py), or at the
+// interval in `<main data-refresh-every="SECONDS">`.
 
 import { isPageInUse } from "./edited_forms.js";
 import { merge } from "./merge.js";
@@ -20,7 +21,18 @@ const TIMEOUT_MS = 60_000;
 const EVENT = "warren:refresh";
 const GONE_STATUSES = [403, 404];
 
-const isBanner = (key) => key === "late";
+// The IDs of the parts that are live even if the rest of their page isn't.
+const FRAME_PARTS = ["late", "queue-badges"];
+const FRAME_SELECTORS = FRAME_PARTS.map((id) => `#${id}`);
+// A refresh would discard the response to a POST.
+const PERIODIC = "#main[data-refresh-every]:not([data-posted])";
+
+/** Return whether the page's own content updates by itself. */
+export function isPageLive() {
+  return Boolean(document.querySelector(`[data-topic]:not(${FRAME_SELECTORS}), ${PERIODIC}`));
+}
+
+const isStaticPage = () => !isPageLive() && !document.querySelector("#main[data-posted]");
 
 function canReload() {
   return document.querySelector("[data-reloadable] #main[data-topic]") && !isPageInUse();
@@ -35,6 +47,7 @@ function canReload() {
  */
 export function createPageRefresher({ after, signedOut }) {
   const pageSignal = getPageSignal();
+  const intervalS = Number(document.querySelector(PERIODIC)?.dataset.refreshEvery);
   // Wanted and already requested versions, by key. Requesting the same version again could loop forever.
   const wanted = new Map();
   let requested = new Map();
@@ -53,7 +66,7 @@ export function createPageRefresher({ after, signedOut }) {
     if (!version) {
       wanted.delete(key);
       requested.delete(key);
-      if (!wanted.size) isFailing = false;
+      if (!wanted.size && !intervalS) isFailing = false;
       return;
     }
     wanted.set(key, version);
@@ -88,7 +101,9 @@ export function createPageRefresher({ after, signedOut }) {
       const html = await response.text();
       if (pageSignal.aborted) return false;
       const hasMoved = response.redirected && new URL(response.url).pathname !== location.pathname;
-      if (requested.has(EVENT) && (hasMoved || GONE_STATUSES.includes(response.status))) {
+      // No subscription reports that the object of such a page is gone.
+      const isGone = GONE_STATUSES.includes(response.status) && (requested.has(EVENT) || isStaticPage());
+      if (isGone || (requested.has(EVENT) && hasMoved)) {
         if (!isPageInUse()) visit(response.url);
       } else if (hasMoved) signedOut();
       // The user changed a filter in the meantime, so this response is outdated.
@@ -122,14 +137,19 @@ export function createPageRefresher({ after, signedOut }) {
       return true;
     };
     // A GET doesn't return what a POST did, such as peeked messages or a new password.
-    const isOnlyBanner = document.querySelector("#main[data-posted]") && [...requested.keys()].every(isBanner);
-    for (const selector of [".side", ".foot", isOnlyBanner ? "#late" : "#main"]) {
+    const isOnlyFrame =
+      document.querySelector("#main[data-posted]") && [...requested.keys()].every((key) => FRAME_PARTS.includes(key));
+    const readWarning = () => document.getElementById("late")?.dataset.shape;
+    const warning = readWarning();
+    for (const selector of [".side", ".foot", "#scope-brokers", ...(isOnlyFrame ? FRAME_SELECTORS : ["#main"])]) {
       const old = document.querySelector(selector);
       const updated = fresh.querySelector(selector);
       // Keep the connection indicator, which is set by live.js and not rendered by the server.
       updated?.querySelector("#live-state")?.replaceWith(old.querySelector("#live-state")?.cloneNode(true) ?? "");
       if (old && updated) merge(old, updated, shouldSkip);
     }
+    // A part with `data-keep` that shows the broker's state loads again on this event.
+    if (readWarning() !== warning) document.dispatchEvent(new Event("warren:broker-state"));
     if (skipped) {
       // A table was skipped because the user is interacting with it, so the page doesn't have the wanted shape yet.
       for (const element of document.querySelectorAll("[data-shape]")) element.dataset.shape = "held";
@@ -146,6 +166,10 @@ export function createPageRefresher({ after, signedOut }) {
   }
 
   document.addEventListener(EVENT, () => want(EVENT, performance.now()), { signal: pageSignal });
+  if (intervalS) {
+    const interval = setInterval(() => want(EVENT, performance.now()), intervalS * 1000);
+    pageSignal.addEventListener("abort", () => clearInterval(interval));
+  }
 
   return { wantShape, want, fetchNow, isBehind };
 }

@@ -46,6 +46,6 @@ otherTabs.addEventListener("message", ({ data: choice }) => {
   // The message can arrive before the other tab's cookie does.
   setCookie("warren_zone", choice, YEAR_S);
   // Updates to a live page would mix the two zones.
-  if (document.querySelector("[data-topic]:not(#late)") && !isPageInUse()) applyZone();
+  if (document.querySelector("[data-topic]:not(#late, #queue-badges)") && !isPageInUse()) applyZone();
 });
 onPage(applyZone);

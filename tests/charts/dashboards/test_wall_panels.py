@@ -213,3 +213,13 @@ def test_deleted_queue_does_not_look_like_an_outage(shop, user):
     assert "orders was deleted" in page
     assert "orders (deleted)" in page
     assert read_live(user, wall).shape != before
+
+
+def test_frame_warns_only_about_the_brokers_on_the_dashboard(shop, user):
+    other = poll(make_broker("other"), ago_ms=1000)
+    PollState.objects.filter(broker=other).update(failures=3, error_kind="refused")
+    own, both = store(a=MINE), store(name="All", a=SUM)
+    assert "data-late" not in signed_in(user).get(own.get_absolute_url()).text
+    page = signed_in(user).get(both.get_absolute_url()).text
+    assert 'data-late="some"' in page
+    assert "other is not responding" in page

@@ -138,3 +138,27 @@ def test_page_that_cannot_fetch_new_rows_is_not_live(
     server.send("change")
     expect(page.locator("#live-state")).to_have_text("Live")
     complaints.clear()
+
+
+@pytest.mark.gate
+def test_page_without_live_content_is_connected_but_not_live(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(f'<main id="main">{LATE}</main>')
+    server.wait_for("subscribe")
+    server.send("state", ack=False, sub="late")
+    expect(page.locator("#live-state")).to_have_text("Connected")
+
+
+@pytest.mark.slow
+def test_page_that_refreshes_periodically_is_live_only_while_that_works(
+    server: FakeServer, bare_page: Show, complaints: BrowserErrors
+) -> None:
+    main = f'<main id="main" data-refresh-every="1">{LATE}<b>%d</b></main>'
+    page = bare_page(main % 1)
+    server.wait_for("subscribe")
+    server.send("state", ack=False, sub="late", shape="fresh")
+    page.route(f"{HOST}/", lambda route: route.fulfill(status=500))
+    expect(page.locator("#live-state")).to_have_text("Page is outdated")
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=main % 2, content_type="text/html"))
+    expect(page.locator("b")).to_have_text("2")
+    expect(page.locator("#live-state")).to_have_text("Live")
+    complaints.clear()

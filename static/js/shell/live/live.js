@@ -15,7 +15,7 @@ import { applied, emptyView } from "./frames.js";
 import { SHORT_TIMEOUT_S, SubscriptionHealth, computeBackoffMs } from "./health.js";
 import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
 import { showCells, showCharts } from "./render.js";
-import { createPageRefresher } from "../../core/refresh.js";
+import { createPageRefresher, isPageLive } from "../../core/refresh.js";
 import { setRowOrder } from "../../common/rows.js";
 
 // The longest delay between retries while Warren's database is unavailable.
@@ -105,9 +105,7 @@ function loseTap(reason) {
 function syncSubscriptions() {
   if (getPageSignal().aborted) return;
   const found = new Map();
-  // If nothing else on the page is live, the stale data banner (#late) needs a connection only once it is shown.
-  const isLive = tap || document.querySelector("[data-topic]:not(#late), [data-late]") || subscriptions.has("late");
-  for (const element of isLive ? document.querySelectorAll("[data-topic]") : []) {
+  for (const element of document.querySelectorAll("[data-topic]")) {
     found.set(element.id === "main" || !element.id ? "page" : element.id, element);
   }
   for (const [name, subscription] of subscriptions) {
@@ -253,7 +251,7 @@ function showStatus() {
   else if (!lastSeq || findSubscription((health) => health.isWaiting)) setStatus("reconnecting", "Connecting…");
   else if (document.querySelector("[data-late]")) setStatus("late", "Data is stale");
   else if (refresher.isBehind()) setStatus("late", "Page is outdated");
-  else setStatus("live", "Live");
+  else setStatus("live", isPageLive() ? "Live" : "Connected");
 }
 
 function forgetOutage() {
@@ -357,10 +355,11 @@ function showOrder(subscription) {
   }
 }
 
-/** Keep the subscriptions unchanged after a refresh, since the new `data-params` may reflect a zoomed time range. */
+/** Keep the page's subscription unchanged after a refresh, since the new `data-params` may reflect a zoomed range. */
 function handlePageRefresh() {
   for (const subscription of subscriptions.values()) {
-    if (subscription.element) subscription.drawnParams = subscription.element.dataset.params;
+    const { element } = subscription;
+    if (element && element.id !== "late") subscription.drawnParams = element.dataset.params;
     // While disconnected, the refreshed page is newer than the stored state.
     if (lostAt && subscription.health.isWaiting) subscription.view = emptyView();
   }
