@@ -9,7 +9,7 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState
-from brokers.registry.details import QueueDetail, VhostDetail
+from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
@@ -152,6 +152,18 @@ def test_confirm_headline_leads_with_failures() -> None:
     cells = build_overview_view(make_user(None, Role.VIEWER), at_ms).cells
     texts = [cells[f"page.confirms{part}"].text for part in ("", ".detail", ".failures")]
     assert texts == ["12.0/s failing", "20.0/s published", "12.0/s returned"]
+
+
+def test_confirm_headline_is_blocked_during_an_alarm() -> None:
+    at_ms = now_ms()
+    broker = make_polled_broker("eu", at_ms - 5_000, returned=6)
+    node = SnapshotObject("", "rabbit@eu", {"running": 1, "memory_alarm": 0, "disk_alarm": 1}, NodeDetail())
+    vhost = SnapshotObject("", "a", {"published": 300}, VhostDetail())
+    append_snapshot(broker, {Kind.NODE: [node], Kind.VHOST: [vhost]}, whole={"published": 600}, at_ms=at_ms)
+    for role in (Role.VIEWER, (Role.VIEWER, broker, "a")):
+        cells = build_overview_view(make_user(None, role), at_ms).cells
+        texts = [cells[f"page.confirms{part}"].text for part in ("", ".detail")]
+        assert texts == ["Blocked", "by a memory or disk alarm on eu"]
 
 
 @pytest.mark.parametrize(("source", "text"), [(COUNTERS, "45 s"), (AT_LEAST, "> 45 s"), (ABOUT, "~ 45 s")])

@@ -22,6 +22,7 @@ from brokers.rabbitmq.hosting import Grant, GrantMethod
 from brokers.registry.models import Broker
 from brokers.registry.slots import UNDEFINED
 from brokers.status.broker_facts import BrokerFacts, load_broker_facts
+from brokers.status.nodes import has_resource_alarm
 from brokers.status.summary import NAN
 from dashboard.accounts.rights import Rights
 from dashboard.common.process_checks.redis_status import add_redis_cause
@@ -60,6 +61,11 @@ class VisibleBrokerState(BrokerFacts):
         """Whether a new broker's queues have depths, but its dead-letter queues aren't known yet."""
         queues = self.snapshot.table(Kind.QUEUE).objects if self.snapshot else []
         return bool(queues) and all(queue.detail == UNDEFINED for queue in queues)
+
+    @property
+    def is_blocking_publishers(self) -> bool:
+        """Whether a memory or disk alarm is active. It affects every vhost, so every user may know."""
+        return self.has_fresh_data and self.snapshot is not None and has_resource_alarm(self.snapshot)
 
     @property
     def kind(self) -> Kind:

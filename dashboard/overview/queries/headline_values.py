@@ -25,7 +25,7 @@ def build_headline_metric_cells(all_facts: Sequence[VisibleBrokerState], top: To
     """Return the live-updating values shown with the Overview page's three charts."""
     fresh = [facts for facts in all_facts if facts.has_fresh_data]
     stale = [facts.name for facts in all_facts if not facts.has_fresh_data]
-    without = f", excluding {stale[0] if len(stale) == 1 else f'{len(stale)} brokers'}" if fresh and stale else ""
+    without = f", excluding {_name_brokers(stale)}" if fresh and stale else ""
     why = (
         cell_builders.explain_missing_data(all_facts[0])
         if len(all_facts) == 1
@@ -58,6 +58,10 @@ def build_headline_metric_cells(all_facts: Sequence[VisibleBrokerState], top: To
 def sum_broker_totals(all_facts: Sequence[VisibleBrokerState], name: str) -> float:
     """Sum a metric over brokers. The result is unknown if any broker's value is unknown or there are no brokers."""
     return sum(facts.get_metric_total(name) for facts in all_facts) if all_facts else math.nan
+
+
+def _name_brokers(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else f"{len(names)} brokers"
 
 
 def _filter_brokers_with_current_data(candidates: Sequence[RankingCandidates]) -> list[RankingCandidates]:
@@ -98,7 +102,10 @@ def _build_publisher_confirm_cells(fresh: Sequence[VisibleBrokerState], why: str
     rates = {name: float(np.nansum([facts.get_metric_total(name) for facts in fresh])) for name in _FAILURES}
     failures, failed = _build_publish_failure_cell(fresh, rates), sum(rates.values())
     detail = "" if math.isnan(published) else f"{formats.format_per_second(published)} published"
-    if failed > 0:
+    if blocking := [facts.name for facts in fresh if facts.is_blocking_publishers]:
+        headline = Cell(text="Blocked", state="critical")
+        detail = f"by a memory or disk alarm on {_name_brokers(blocking)}"
+    elif failed > 0:
         headline = Cell(text=f"{formats.format_per_second(failed)} failing")
     elif not failures.hidden:
         headline = Cell(text="Delayed")

@@ -3,9 +3,10 @@
 import math
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from brokers.access.usage.publishers import resolve_unknown_exchanges
+from brokers.rabbitmq.connections.clients import ClientState
 from brokers.rabbitmq.connections.publish_outcomes import are_confirms_delayed, compute_confirm_gap, infer_nacked_count
 from brokers.rabbitmq.management.channels import ChannelInfo, get_current_rate
 from brokers.topology.clients import Client
@@ -42,6 +43,7 @@ class PublisherRow:
     dropped: Outcome
     unconfirmed: float
     is_delayed: bool
+    is_blocked: bool
 
     @property
     def uses_confirms(self) -> bool:
@@ -49,20 +51,38 @@ class PublisherRow:
 
     @property
     def sort_key(self) -> tuple[float, ...]:
-        """Current failures come first, then past ones, then the busiest clients."""
+        """Blocked clients come first, then current failures, then past ones, then the busiest clients."""
         failures = self.nacked, self.returned, self.dropped
         has_failed = any(outcome.total > 0 for outcome in failures)
-        return -self.is_delayed, -sum(outcome.rate for outcome in failures), -has_failed, -self.published.rate
+        failure_rate = sum(outcome.rate for outcome in failures)
+        return -self.is_blocked, -self.is_delayed, -failure_rate, -has_failed, -self.published.rate
+
+
+@dataclass(slots=True)
+class _Traffic:
+    """One client's publishing connections and channels."""
+
+    handles: set[str] = field(default_factory=set)
+    channels: list[ChannelInfo] = field(default_factory=list)
+    is_blocked: bool = False
 
 
 def list_publishers(
     facts: VisibleBrokerState, reading: FetchedConnections, vhosts: Collection[str]
 ) -> list[PublisherRow]:
-    """Return the clients that have published on a channel that is still open."""
-    by_vhost: dict[str, dict[str, list[tuple[str, ChannelInfo]]]] = defaultdict(lambda: defaultdict(list))
+    """Return the clients that are blocked, or have published on a channel that is still open."""
+    by_vhost: dict[str, dict[str, _Traffic]] = defaultdict(lambda: defaultdict(_Traffic))
     for handle, connection, channel in reading.channels:
         if (channel.stats.publish or channel.messages_unconfirmed) and connection.vhost in vhosts:
-            by_vhost[connection.vhost][connection.client].append((handle, channel))
+            traffic = by_vhost[connection.vhost][connection.client]
+            traffic.handles.add(handle)
+            traffic.channels.append(channel)
+    # RabbitMQ doesn't count the message that blocks a connection, and not every protocol has channels.
+    for handle, connection in reading.connections_by_name_hash.items():
+        if connection.state is ClientState.BLOCKED and connection.vhost in vhosts:
+            traffic = by_vhost[connection.vhost][connection.client]
+            traffic.handles.add(handle)
+            traffic.is_blocked = True
     return [
         _build_row(facts, client, by_name[client.name])
         for vhost, by_name in by_vhost.items()
@@ -72,8 +92,8 @@ def list_publishers(
     ]
 
 
-def _build_row(facts: VisibleBrokerState, client: Client, members: Sequence[tuple[str, ChannelInfo]]) -> PublisherRow:
-    handles, channels = {handle for handle, _ in members}, [channel for _, channel in members]
+def _build_row(facts: VisibleBrokerState, client: Client, traffic: _Traffic) -> PublisherRow:
+    handles, channels = traffic.handles, traffic.channels
     unconfirmed = sum(math.nan if one.messages_unconfirmed is None else one.messages_unconfirmed for one in channels)
     modes = {
         "Confirms" if one.uses_confirms else "Transactions" if one.transactional else "No confirms" for one in channels
@@ -91,11 +111,12 @@ def _build_row(facts: VisibleBrokerState, client: Client, members: Sequence[tupl
         dropped=_sum_counter(channels, "drop_unroutable"),
         unconfirmed=unconfirmed,
         is_delayed=are_confirms_delayed(unconfirmed, _sum_counter(channels, "confirm").rate),
+        is_blocked=traffic.is_blocked,
     )
 
 
 def _sum_counter(channels: Sequence[ChannelInfo], name: str) -> Outcome:
-    counts = [getattr(channel.stats, name) for channel in channels]
+    counts = [getattr(channel.stats, name) for channel in channels] or [None]
     return Outcome(
         sum(math.nan if count is None else count for count in counts),
         sum(get_current_rate(getattr(channel.stats, f"{name}_details")) or 0 for channel in channels),

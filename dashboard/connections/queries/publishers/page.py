@@ -19,8 +19,14 @@ class PublishersPage:
     failures: list[tuple[VisibleBrokerState, PublishFailure]] = field(default_factory=list)
     clients: list[PublisherRow] = field(default_factory=list)
     errors: dict[int, str] = field(default_factory=dict)
+    # The names of the brokers on which an alarm is blocking publishers.
+    alarms: list[str] = field(default_factory=list)
     # When the oldest channel list was read.
     read_ms: int | None = None
+
+    @property
+    def blocked(self) -> list[PublisherRow]:
+        return [row for row in self.clients if row.is_blocked]
 
 
 def fetch_publishers_page(all_facts: Sequence[VisibleBrokerState], vhost: str) -> PublishersPage:
@@ -34,6 +40,8 @@ def fetch_publishers_page(all_facts: Sequence[VisibleBrokerState], vhost: str) -
             page.clients += list_publishers(facts, connected, vhosts)
         if failed := failures.get(facts.id):
             page.failures += [(facts, failure) for failure in failed.failures if failure.vhost in vhosts]
+        if vhosts and facts.is_blocking_publishers:
+            page.alarms.append(facts.name)
         if error := _describe_error(facts, connected) or _describe_error(facts, failed):
             page.errors[facts.id] = error
     page.clients.sort(key=lambda row: row.sort_key)
@@ -45,7 +53,7 @@ def _describe_error(facts: VisibleBrokerState, reading: FetchResult | None) -> s
     if not facts.has_fresh_data:
         return f"There is no current data from {facts.name}."
     if reading is None:
-        return f"{facts.name} has not responded yet. Refresh to try again."
+        return f"{facts.name} has not responded yet."
     if not reading.problem:
         return ""
     return f"The data from {facts.name} is incomplete. {reading.problem if facts.sees_all_vhosts else ''}".strip()
