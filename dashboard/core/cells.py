@@ -100,6 +100,7 @@ class View(msgspec.Struct, frozen=True, omit_defaults=True):
     - `order`: the keys of the table's rows, in display order.
     - `at_ms`: when the data was collected.
     - `shape`: a hash of the page's static content. If it changes, the browser fetches the page again.
+    - `is_stale`: the text describes an outage, so new numbers must not be sent ahead of their own text.
     """
 
     cells: Cells
@@ -107,6 +108,7 @@ class View(msgspec.Struct, frozen=True, omit_defaults=True):
     charts: dict[str, ChartPoints] = {}
     at_ms: int = 0
     shape: str = ""
+    is_stale: bool = False
 
 
 def hash_static_content(*parts: object) -> str:

@@ -78,7 +78,8 @@ class Overview:
         charted = self.charted_queues, self.is_selected_vhost_missing
         shape = hash_static_content(self.rows, problems, self.problems.system, self.activity, charted)
         at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
-        return View(self.cells, [row.key for row in self.rows], charts or {}, at_ms, shape)
+        is_stale = not any(facts.has_fresh_data for facts in self.problems.facts)
+        return View(self.cells, [row.key for row in self.rows], charts or {}, at_ms, shape, is_stale)
 
 
 def build_overview(

@@ -95,7 +95,8 @@ class QueuePage:
 
     def build_live_view(self, points: dict[str, ChartPoints], markers: tuple[Event, ...]) -> View:
         cells = self.cells | build_marker_version_cells(markers)
-        return View(cells=cells, charts=points, at_ms=self.facts.at_ms or 0, shape=self.static_content_hash)
+        at_ms = self.facts.at_ms or 0
+        return View(cells=cells, charts=points, at_ms=at_ms, shape=self.static_content_hash, is_stale=self.stale)
 
     @property
     def static_content_hash(self) -> str:

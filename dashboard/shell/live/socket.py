@@ -273,7 +273,8 @@ class LiveSocket:
         """Return the newest numbers with the newest finished text. The socket never waits for text after a poll."""
         cache, view = get_view_cache(), subscription.sent
         get_view = partial(cache.get_view, subscription.topic, subscription.params, self._rights, self._zone)
-        if view is None or not TOPICS[subscription.topic].numbers:
+        if view is None or view.is_stale or not TOPICS[subscription.topic].numbers:
+            subscription.drop_text()
             return await get_view()
         if (text := subscription.text) is not None and text.done():
             subscription.text = None

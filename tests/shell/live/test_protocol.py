@@ -15,6 +15,7 @@ from django.db import OperationalError, transaction
 
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.asgi import list_allowed_websocket_origins
@@ -97,6 +98,20 @@ async def test_numbers_do_not_wait_for_text(topic, monkeypatch) -> None:
     text = await socket.receive_frame()
     assert text["charts"]
     assert not {key for key in numbers["cells"] if not key.endswith(".age")} & text.get("cells", {}).keys()
+    await socket.leave()
+
+
+@pytest.mark.parametrize("topic", ["queue", "overview"])
+async def test_numbers_arrive_with_their_text_after_an_outage(topic) -> None:
+    broker = await poll_broker()
+    await PollState.objects.aupdate(failures=3, failing_since_ms=now_ms())
+    socket = await open_socket(await make_viewer())
+    await socket.subscribe(topic, {"broker": broker.pk, "vhost": "shop", "name": "orders"})
+    state = await socket.receive_frame()
+    [ready] = [key for key in state["cells"] if re.fullmatch(rf"[qb]\.{broker.pk}\.(\w+\.)?ready", key)]
+    await poll_broker(6, broker)
+    recovered = await socket.receive_until(ready, "6")
+    assert recovered["shape"] != state["shape"]
     await socket.leave()
 
 
