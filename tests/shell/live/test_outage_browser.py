@@ -27,9 +27,9 @@ CONNECTED = re.compile("^(Live|Connected)$")
 ROUTING, SETTINGS = QUEUE_TABS[2:4]
 PUBLISHERS = "/brokers/1/publishers"
 EXCHANGE = f"/brokers/1/exchange?{urlencode({'vhost': '/', 'name': 'amq.direct'})}"
-# The markup counts, not the color, which the frame also removes.
+# The markup counts, not the color, which the frame also removes. The timeline describes the past.
 LIST_HEALTHY = """(root) => [...root.querySelectorAll(".badge--ok, .st--ok, .st__i--ok, .callout--ok")]
-    .filter((one) => !one.closest("[hidden]"))
+    .filter((one) => !one.closest("[hidden], .feed"))
     .map((one) => one.parentElement.textContent.trim().replace(/\\s+/g, " ").slice(0, 80))"""
 
 
