@@ -29,7 +29,8 @@ STATUS_TONES: Final = {
     ReadinessStatus.NOT_READY: "critical",
     ReadinessStatus.INCOMPLETE: "warning",
     ReadinessStatus.REVIEW: "warning",
-    ReadinessStatus.READY: "ok",
+    # The report isn't live, so it is never green.
+    ReadinessStatus.READY: "notice",
     ReadinessStatus.UP_TO_DATE: "notice",
 }
 
