@@ -7,9 +7,9 @@ from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
 from brokers.metrics.consumer_states.state import ConsumerState
-from brokers.metrics.counters.uncounted import MissedTraffic
+from brokers.metrics.counters.uncounted import UNCOUNTED_TRAFFIC, MissedTraffic
 
-_NOT_COUNTED = "Consumer rates are unknown because RabbitMQ doesn’t count AMQP 1.0 and MQTT traffic per queue."
+_NOT_COUNTED = f"Consumer rates are unknown because RabbitMQ doesn’t count {UNCOUNTED_TRAFFIC} per queue."
 
 
 def describe_consumer_state(
