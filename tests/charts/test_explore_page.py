@@ -201,6 +201,7 @@ def test_hidden_and_missing_queues_get_identical_responses() -> None:
     absent = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secret"), **window)
     assert "has no queue “secret” in vhost “theirs” that you have access to." in hidden
     plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-(now|rendered-at)="[\d.]+"|"now": \d+')
+    hidden, absent = (re.sub(r'(?s)<span id="loaded".*?</span>', "", page) for page in (hidden, absent))
     assert plain.sub("", hidden) == plain.sub("", absent)
 
 

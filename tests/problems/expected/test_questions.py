@@ -17,12 +17,14 @@ def _new_broker(shop):
 
 
 @pytest.mark.gate
-def test_standing_conditions_are_quiet_until_they_get_worse(shop):
+def test_standing_conditions_are_one_warning_until_they_get_worse(shop):
     shop.drop_rate = 20 / 60
     shop.ready = 1200
     shop.consumers = 0
     assert shop.wait(240) == []
     assert sorted(one["code"] for one in shop.list_questions()) == ["no_consumer", "unroutable"]
+    assert shop.wait(60) == ["Warning"]
+    assert "Messages were already being lost" in shop.sent[0].title
     shop.publish_rate = 1
     assert shop.wait(180) == ["Warning"]
     assert "Worse than when the broker was added" in shop.sent[0].text
