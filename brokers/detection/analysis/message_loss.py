@@ -153,7 +153,9 @@ def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Fl
         is_losing = (went >= 0) & (missing > sure)
         loss_rate = missing / span_ms * 1000.0
         lost = np.where(is_losing, loss_rate, 0.0)
-        return np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, np.nan))
+        rates = np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, np.nan))
+        # The publishes that filled a queue can be counted after it is full. Then every one of them is accounted for.
+        return np.where(entered[:, -1] - taken[:, -1] == depth[:, -1], 0.0, rates)
 
 
 def _estimate_loss_from_rates(snapshot: LatestSnapshot, table: LatestMetrics, rows: Rows) -> Floats:
