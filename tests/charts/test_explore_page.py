@@ -20,7 +20,7 @@ from dashboard.charts.plots.chart_url import ChartSeries
 from tests.charts.conftest import signed_in
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
-from tests.support.warren.pages import read_html
+from tests.support.warren.pages import read_html, strip_volatile_values
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 DAY_MS = 86_400_000
@@ -200,9 +200,7 @@ def test_hidden_and_missing_queues_get_identical_responses() -> None:
     BrokerObject.objects.filter(name="secret").delete()
     absent = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secret"), **window)
     assert "has no queue “secret” in vhost “theirs” that you have access to." in hidden
-    plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-(now|rendered-at)="[\d.]+"|"now": \d+')
-    hidden, absent = (re.sub(r'(?s)<span id="loaded".*?</span>', "", page) for page in (hidden, absent))
-    assert plain.sub("", hidden) == plain.sub("", absent)
+    assert strip_volatile_values(hidden) == strip_volatile_values(absent)
 
 
 @all_cases(

@@ -32,7 +32,9 @@ def test_monitoring_user_can_read_health_checks_and_nodes(broker, watcher, part)
     shop = make_broker(management_url=broker.management, username=watcher[0], password=watcher[1])
     page = f"/brokers/{shop.pk}/cluster"
     wait_until(lambda: "All vhosts are running" in part(page), 60, "the checks")
-    assert "Code and atoms" in part(f"{page}/node", name=broker.api("GET", "nodes")[0]["name"])
+    # A busy node sometimes returns no breakdown.
+    node = broker.api("GET", "nodes")[0]["name"]
+    wait_until(lambda: "Code and atoms" in part(f"{page}/node", name=node), 60, "the memory breakdown")
     assert "No such node" in part(f"{page}/node", name="rabbit@gone")
 
 

@@ -24,7 +24,7 @@ from dashboard.accounts.models import Role, User
 from dashboard.queues.queries import read_consumers_and_bindings
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.warren.detectors import detect_problems
-from tests.support.warren.pages import read_html
+from tests.support.warren.pages import read_html, strip_volatile_values
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 HOSTILE = "<script>alert('x')</script><b>\"%2F../\u202eabc\n😀</script>"
@@ -86,12 +86,6 @@ def polled(name: str = "shop", *queues: tuple[str, str], **figures: float) -> Br
 
 def address(broker: Broker, vhost: str = "mine", name: str = "orders", part: str = "queue", **more: str) -> str:
     return f"/brokers/{broker.pk}/{part}?{urlencode({'vhost': vhost, 'name': name, **more})}"
-
-
-def strip_volatile_values(answer: Any) -> str:
-    """Return a page's HTML without CSRF tokens and timestamps."""
-    each_time = r'CSRFToken": "[^"]+"|csrfmiddlewaretoken" value="[^"]+"|data-rendered-at="[^"]+"|\b1\d{12}\b'
-    return re.sub(each_time, "", read_html(answer))
 
 
 def extract_chart_data(page: str, key: str) -> Any:
@@ -204,7 +198,8 @@ def test_hidden_queue_looks_like_a_missing_queue(part: str) -> None:
     hidden = client.get(address(broker, "theirs", "orders of theirs", part=part))
     absent = client.get(address(broker, "theirs", "orders if theirs", part=part))
     assert hidden.status_code == absent.status_code == 404
-    assert strip_volatile_values(hidden).replace("orders of", "orders if") == strip_volatile_values(absent)
+    renamed = read_html(hidden).replace("orders of", "orders if")
+    assert strip_volatile_values(renamed) == strip_volatile_values(read_html(absent))
     assert client.get(address(other, part=part)).status_code == 404
     assert Client().get(address(broker, part=part)).status_code == 302
 

@@ -60,6 +60,13 @@ def read_html(response: Any) -> str:
     return normalize_html(body) if "text/html" in response.headers.get("Content-Type", "") else body
 
 
+def strip_volatile_values(page: str) -> str:
+    """Remove what differs between two requests for the same page: CSRF tokens, times and ages."""
+    tokens = r'CSRFToken": "[^"]+"|csrf\w*" value="[^"]+"'
+    times = r'data-(now|rendered-at)="[^"]+"|<time .*?</time>|\b1\d{12}\b'
+    return re.sub(f"{tokens}|{times}", "", page)
+
+
 def signed_in(user: User) -> Client:
     """Return a test client that is signed in as `user`."""
     client = Client()
