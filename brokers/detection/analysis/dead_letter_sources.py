@@ -1,6 +1,6 @@
 """Traces a dead-letter queue's growth to its sources, and decides whether the growth needs its own warning."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -40,16 +40,20 @@ class _Traffic:
 
 
 def trace_dead_letter_growth(
-    history: ExitHistory, grown: Mapping[int, float], reported: Collection[int]
+    history: ExitHistory, grown: Mapping[int, float], reported: Collection[int], earlier: Mapping[int, Sequence[int]]
 ) -> dict[int, DeadLetterGrowth]:
-    """Trace the dead-letter queues that grew by `grown` messages. The queues in `reported` have their own problem."""
-    routes, publishers = history.routes, history.publishers
-    involved = {other for slot in grown for other in (slot, *routes.sources.get(slot, ()), *publishers.get(slot, ()))}
+    """Trace the dead-letter queues that grew by `grown` messages. The queues in `reported` have their own problem.
+
+    `earlier` has the previous result's sources, which still explain the growth after their route is removed.
+    """
+    routed, publishers = {**earlier, **history.routes.sources}, history.publishers
+    involved = {other for slot in grown for other in (slot, *routed.get(slot, ()), *publishers.get(slot, ()))}
     traffic = _measure_traffic(history, involved)
     traced = {}
     for slot, growth in grown.items():
         republishers = publishers.get(slot, [])
-        sent = {source: traffic[source].dead_lettered for source in routes.sources.get(slot, ())}
+        feeders = history.routes.sources if traffic[slot].recent_published or republishers else routed
+        sent = {source: traffic[source].dead_lettered for source in feeders.get(slot, ())}
         for source in republishers:
             sent[source] = sent.get(source, 0) + traffic[source].moved * (len(republishers) == 1)
         least = max(1, _MIN_SHARE * max(sent.values(), default=0)) if len(sent) > 1 else 0

@@ -81,22 +81,20 @@ def analyze_snapshot(snapshot: LatestSnapshot) -> HealthAnalysis:
         if not is_retry_due:
             return cached.analysis
     lost = cached.lost if cached else {}
-    analysis = _run_steps(summary, lost)
+    analysis = _run_steps(summary, lost, cached.analysis if cached else HealthAnalysis())
     if Step.MESSAGE_LOSS not in analysis.failed:
         lost = analysis.lost
     _analysed[snapshot.broker_id] = _CachedAnalysis(summary, analysis, lost, clock.monotonic())
     return analysis
 
 
-def _run_steps(summary: SnapshotSummary, lost_before: Mapping[int, float]) -> HealthAnalysis:
+def _run_steps(summary: SnapshotSummary, lost_before: Mapping[int, float], before: HealthAnalysis) -> HealthAnalysis:
     snapshot = summary.snapshot
     run = PartRun(snapshot.broker_id, summary.failed)
     checks = QueueChecks(snapshot, lost_before, summary.held)
     groups = checks.group_unhealthy_queues(run)
     troubles = tuple(group for own in groups.values() for group in own)
-    traced = run.call(
-        Step.DEAD_LETTERS, lambda: _trace_dead_letters(snapshot, summary.dead_letters, troubles), default=None
-    )
+    traced = run.call(Step.DEAD_LETTERS, lambda: _trace_dead_letters(summary, troubles, before), default=None)
     if Step.DEAD_LETTER_SUMMARY in run.failed:
         run.failed |= {Step.DEAD_LETTERS.value}
     dead_letters, sources = traced or (summary.dead_letters, {})
@@ -117,14 +115,15 @@ def _run_steps(summary: SnapshotSummary, lost_before: Mapping[int, float]) -> He
 
 
 def _trace_dead_letters(
-    snapshot: LatestSnapshot, summaries: tuple[DeadLetters, ...], troubles: Sequence[QueueGroup]
+    current: SnapshotSummary, troubles: Sequence[QueueGroup], before: HealthAnalysis
 ) -> tuple[tuple[DeadLetters, ...], dict[int, tuple[int, ...]]]:
     """Return each vhost's dead-letter summary, and the sources of each growing dead-letter queue."""
+    summaries = current.dead_letters
     grown = {slot: count for summary in summaries for slot, count in summary.grown_by_slot.items()}
     if not grown:
         return summaries, {}
     reported = {slot for group in troubles if group.state is not ConsumerState.STARVED for slot in group.members}
-    traced = trace_dead_letter_growth(load_exit_history(snapshot), grown, reported)
+    traced = trace_dead_letter_growth(load_exit_history(current.snapshot), grown, reported, before.dead_letter_sources)
     notices = frozenset(slot for slot, growth in traced.items() if not growth.needs_warning)
     return (
         tuple(replace(summary, notices=notices.intersection(summary.grown_by_slot)) for summary in summaries),

@@ -25,7 +25,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.store import save_snapshot
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.registry.slots import ObjectIndex, ObjectName
+from brokers.registry.slots import ObjectIndex, ObjectName, save_object_details_and_deletions
 from dashboard.accounts.models import Role
 from dashboard.alerts.queries.thresholds import build_metric_choices
 from dashboard.integrations.prometheus.broker_metrics import find_indices_of_unhealthiest_queues
@@ -103,6 +103,22 @@ def test_trickle_or_fixed_failure_is_a_notice_with_its_source(load: Workload) ->
     slots = dict(BrokerObject.objects.filter(kind="queue").values_list("name", "slot"))
     assert list_warnings() == []
     assert analyze_snapshot(get_latest_snapshot(broker.pk)).dead_letter_sources == {slots["parked"]: (slots["work"],)}
+
+
+def test_trickle_stays_a_notice_when_its_sources_lose_their_route(clock) -> None:
+    start_ms, titles = now_ms() - 480_000, set()
+
+    def remove_routes_and_detect(broker: Broker, at_ms: int) -> None:
+        clock.freeze(at_ms)
+        if at_ms > start_ms + 420_000:
+            sources = BrokerObject.objects.filter(name__in=["work", "bystander"]).values_list("slot", flat=True)
+            save_object_details_and_deletions(broker, "queue", dict.fromkeys(sources, b'{"type":"classic"}'), {})
+        if start_ms + 360_000 < at_ms < start_ms + 465_000:
+            detect_problems(broker)
+            titles.update((one.title, one.severity) for one in get_current_findings(broker.pk).findings)
+
+    poll(Workload(fail(0.02), rate=10, fixed_s=420), 480, remove_routes_and_detect)
+    assert {severity for title, severity in titles if title == "Dead-letter queue growing"} == {"notice"}
 
 
 def test_growth_that_turns_into_failing_is_no_recovery_and_has_a_total(clock) -> None:
