@@ -1,7 +1,7 @@
 """Fetches a broker's definitions with sequential requests, within an overall time and size limit."""
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 
@@ -92,6 +92,13 @@ class BrokerDefinitions:
     def is_queue_list_paginated(self) -> bool:
         """Whether the queue list was fetched in multiple pages."""
         return any(call.what.startswith("/api/queues") and "page_size=" in call.what for call in self.measures)
+
+
+def group_by_vhost[V: (Policy, Exchange, Binding)](objects: Iterable[V] | None) -> dict[str, tuple[V, ...]]:
+    grouped: dict[str, list[V]] = {}
+    for entry in objects or ():
+        grouped.setdefault(entry.vhost, []).append(entry)
+    return {vhost: tuple(several) for vhost, several in grouped.items()}
 
 
 class _LimitExceededError(BrokerError):

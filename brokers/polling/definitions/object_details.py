@@ -1,6 +1,6 @@
 """Converts a broker's definitions to the object details stored in the registry."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
 
@@ -16,29 +16,32 @@ from brokers.polling.definitions.clients import (
     list_clients_by_queue,
     list_stuck_consumer_names,
 )
-from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.polling.definitions.dead_letter_roles import (
+    NO_ROLE,
+    decode_stored_detail,
+    find_dead_letter_roles,
+    get_stored_dead_letter_role,
+    has_message_ttls,
+    has_ttl,
+    leads_to_consumed_queues,
+)
+from brokers.polling.definitions.fetch import BrokerDefinitions, group_by_vhost
 from brokers.polling.definitions.libraries import LibraryRecognizer
 from brokers.polling.definitions.nodes import encode_node_details
 from brokers.polling.definitions.super_streams import map_partitions_to_super_streams
 from brokers.polling.responses.channels import sum_prefetch_by_queue
 from brokers.polling.responses.protocols import detect_amqp091_only_queues, list_consumer_protocols
 from brokers.rabbitmq.dead_letters.candidates import find_dead_letter_candidates
-from brokers.rabbitmq.dead_letters.problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letters.queues import (
     DeadLetterSettings,
-    SourceQueues,
-    find_dead_letter_routes,
     get_dead_letter_settings,
     is_named_like_dead_letter_queue,
-    is_named_like_delay_queue,
     strip_dead_letter_affix,
 )
 from brokers.rabbitmq.libraries import dramatiq
-from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
+from brokers.rabbitmq.management.structs import Exchange, Policy, Queue
 from brokers.rabbitmq.policies import policy
-from brokers.rabbitmq.routing.keys import StepBudget
-from brokers.rabbitmq.routing.simulation import Router
-from brokers.registry.details import ExchangeDetail, QueueDetail, VhostDetail, decode_queue_detail
+from brokers.registry.details import ExchangeDetail, QueueDetail, VhostDetail
 from brokers.registry.slots import KnownObject, ObjectName
 from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temporary_queue
 
@@ -118,7 +121,7 @@ def convert_definitions_to_object_details(
 def find_temporary_queues(declared: BrokerDefinitions) -> set[ObjectName]:
     """Return the names of the temporary queues in a broker's definitions."""
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
-    operators = _group_by_vhost(declared.operator_policies)
+    operators = group_by_vhost(declared.operator_policies)
     version = _get_broker_version(declared)
     expiring = {one.vhost for one in (*policies.values(), *(declared.operator_policies or ())) if "expires" in one.keys}
     temporary = set()
@@ -139,8 +142,8 @@ def find_temporary_queues(declared: BrokerDefinitions) -> set[ObjectName]:
 
 
 def _encode_vhost_details(declared: BrokerDefinitions) -> dict[ObjectName, bytes]:
-    policies = _group_by_vhost(declared.policies)
-    operators = _group_by_vhost(declared.operator_policies)
+    policies = group_by_vhost(declared.policies)
+    operators = group_by_vhost(declared.operator_policies)
     closed = declared.closed
     details = {}
     for vhost in declared.vhosts or ():
@@ -182,7 +185,7 @@ def _encode_queue_details(
     is_expiring: Callable[[int], bool],
 ) -> dict[ObjectName, bytes]:
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
-    operators = _group_by_vhost(declared.operator_policies)
+    operators = group_by_vhost(declared.operator_policies)
     drafts: dict[ObjectName, QueueDetail] = {}
     dying: dict[str, list[DeadLetterSettings]] = {}
     version = _get_broker_version(declared)
@@ -202,7 +205,7 @@ def _encode_queue_details(
                 version=version,
             )
         )
-    messages = _find_dead_letter_roles(declared, dying, remarks, version)
+    messages = find_dead_letter_roles(declared, dying, remarks, version)
     uncertain = find_dead_letter_candidates(dying, declared.bindings) if messages is None else set()
     limits = sum_prefetch_by_queue(declared.consumers or ())
     is_unchecked = declared.has_failed("its overview", "its consumers", "its channels", "its consumers’ channels")
@@ -216,13 +219,13 @@ def _encode_queue_details(
     exchanges = _map_auto_delete_queues_to_exchanges(declared)
 
     def was_consumed(queue: ObjectName) -> bool:
-        return queue in clients or bool(_decode_stored_detail(before.get(queue)).last_clients)
+        return queue in clients or bool(decode_stored_detail(before.get(queue)).last_clients)
 
     details = {}
     for name, draft in drafts.items():
-        stored = _decode_stored_detail(before.get(name))
+        stored = decode_stored_detail(before.get(name))
         limit, consumers = limits.get(name, (None, None))
-        part = messages.get(name, _NONE) if messages is not None else _get_stored_dead_letter_role(stored)
+        part = messages.get(name, NO_ROLE) if messages is not None else get_stored_dead_letter_role(stored)
         library = libraries.recognize(name, draft, stored)
         namesake = strip_dead_letter_affix(name.name)
         has_namesake = namesake != name.name and (name.vhost, namesake) in drafts
@@ -244,8 +247,8 @@ def _encode_queue_details(
             dead_letter_faults=part.faults,
             waits=part.waits
             or (
-                _leads_to_consumed_queues(name, part.targets, was_consumed)
-                and (_has_ttl(draft) or (not part.sources.count and _has_message_ttls(before.get(name), is_expiring)))
+                leads_to_consumed_queues(name, part.targets, was_consumed)
+                and (has_ttl(draft) or (not part.sources.count and has_message_ttls(before.get(name), is_expiring)))
             ),
             prefetch=limit,
             prefetch_consumers=None if limit is None else consumers,
@@ -284,31 +287,6 @@ def _map_auto_delete_queues_to_exchanges(declared: BrokerDefinitions) -> dict[Ob
         if one.destination_type == "queue" and (one.vhost, one.destination) in sources:
             sources[one.vhost, one.destination].add(one.source)
     return {ObjectName(*queue): tuple(sorted(names)) for queue, names in sources.items()}
-
-
-def _leads_to_consumed_queues(
-    name: ObjectName, targets: Sequence[str], was_consumed: Callable[[ObjectName], bool]
-) -> bool:
-    """Return whether a queue may be a delay queue: it never had a subscriber, and dead-letters to work queues."""
-    return (
-        bool(targets)
-        and not any(map(is_named_like_dead_letter_queue, (name.name, *targets)))
-        and not was_consumed(name)
-        and all(was_consumed(ObjectName(name.vhost, target)) for target in targets)
-    )
-
-
-def _has_ttl(queue: QueueDetail) -> bool:
-    return "x-message-ttl" in queue.arguments or "message-ttl" in queue.effective_policy
-
-
-def _has_message_ttls(queue: KnownObject | None, is_expiring: Callable[[int], bool]) -> bool:
-    """Return whether a queue's name or behavior shows that each message has its own TTL."""
-    if queue is None:
-        return False
-    stored = _decode_stored_detail(queue)
-    was_seen_expiring = stored.waits and not _has_ttl(stored)
-    return is_named_like_delay_queue(queue.name) or was_seen_expiring or is_expiring(queue.slot)
 
 
 def _get_broker_version(declared: BrokerDefinitions) -> str:
@@ -368,89 +346,3 @@ def _build_queue_detail(
         named_like_dlq=is_named_like_dead_letter_queue(queue.name),
         delays_in_worker=dramatiq.is_delay_queue(queue.name, queue.declared_arguments),
     )
-
-
-@dataclass(frozen=True, slots=True)
-class _DeadLetterRole:
-    """A queue's role in dead-lettering.
-
-    - `sources`: the queues that send their dead-lettered messages to this queue.
-    - `waits`: whether this is a delay queue.
-    - `faults`: any problems in its dead-letter configuration.
-    - `targets`: the queues that directly receive its dead letters.
-    """
-
-    sources: SourceQueues
-    waits: bool = False
-    faults: tuple[DeadLetterProblem, ...] = ()
-    fed_by_publishers: bool = False
-    targets: tuple[str, ...] = ()
-
-
-_NOBODY = SourceQueues((), 0)
-_NONE = _DeadLetterRole(_NOBODY)
-
-
-def _find_dead_letter_roles(
-    declared: BrokerDefinitions, dying: Mapping[str, list[DeadLetterSettings]], remarks: list[str], version: str
-) -> dict[ObjectName, _DeadLetterRole] | None:
-    """Return how each queue takes part in dead-lettering, such as which queues dead-letter to it.
-
-    Return None if the bindings or exchanges could not be fetched.
-    """
-    if not declared.bindings_wanted:
-        return {}
-    if declared.bindings is None or declared.exchanges is None:
-        return None
-    exchanges = _group_by_vhost(declared.exchanges)
-    bindings = _group_by_vhost(declared.bindings)
-    policies = _group_by_vhost(declared.policies)
-    parts: dict[ObjectName, _DeadLetterRole] = {}
-    budget = StepBudget()
-    for vhost, queues in dying.items():
-        if all(queue.exchange is None for queue in queues):
-            continue
-        router = Router(
-            (queue.name for queue in queues),
-            exchanges.get(vhost, ()),
-            bindings.get(vhost, ()),
-            policies.get(vhost, ()),
-        )
-        result = find_dead_letter_routes(queues, router, budget, version)
-        if not result.complete:
-            remarks.append(
-                f"The bindings of the vhost {vhost!r} are too many to be followed to their end: "
-                "some of its dead-letter queues may not be marked as such."
-            )
-            budget = StepBudget()
-        sources = {**result.dead_letter_queues, **result.ordinary_queues}
-        for name in sources.keys() | result.waiting | result.faults.keys() | result.targets.keys():
-            parts[ObjectName(vhost, name)] = _DeadLetterRole(
-                sources.get(name, _NOBODY),
-                name in result.waiting,
-                result.faults.get(name, ()),
-                name in result.ordinary_queues,
-                result.targets.get(name, ()),
-            )
-    return parts
-
-
-def _decode_stored_detail(queue: KnownObject | None) -> QueueDetail:
-    return decode_queue_detail(queue.detail if queue else b"")
-
-
-def _get_stored_dead_letter_role(detail: QueueDetail) -> _DeadLetterRole:
-    return _DeadLetterRole(
-        detail.all_source_queues,
-        detail.waits,
-        detail.dead_letter_faults,
-        detail.fed_by_publishers,
-        detail.dead_letters_to,
-    )
-
-
-def _group_by_vhost[V: (Policy, Exchange, Binding)](objects: Iterable[V] | None) -> dict[str, tuple[V, ...]]:
-    grouped: dict[str, list[V]] = {}
-    for entry in objects or ():
-        grouped.setdefault(entry.vhost, []).append(entry)
-    return {vhost: tuple(several) for vhost, several in grouped.items()}
