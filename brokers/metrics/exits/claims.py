@@ -4,6 +4,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 import numpy as np
 
@@ -39,20 +40,29 @@ def find_claims(counted: Sequence[Snapshot], load_settings: LoadSettings, start_
     claims = Claims()
     if not (frames := polls.select_covering(counted, start_ms, end_ms)):
         return claims
-    slots = frames[0].table(Kind.QUEUE).slots
-    fall = polls.read_queues(frames[0], slots, TOTAL) - np.nan_to_num(polls.read_queues(frames[-1], slots, TOTAL))
-    outflow = polls.count_outflow(frames, slots)
-    exits = polls.count_increase(frames, slots, "published") + fall - outflow
+    known = frames[0].table(Kind.QUEUE).slots
+    slots = np.union1d(known, frames[-1].table(Kind.QUEUE).slots)
+    read_last = partial(polls.read_queues, frames[-1], slots)
+    # IDs only grow, and the counters of a queue that was just declared started at 0.
+    is_new = slots > known.max(initial=0)
+    fall = np.where(is_new, 0, polls.read_queues(frames[0], slots, TOTAL)) - np.nan_to_num(read_last(TOTAL))
+    outflow = np.where(is_new, np.fmax(*map(read_last, polls.OUTFLOWS)), polls.count_outflow(frames, slots))
+    exits = np.where(is_new, read_last("published"), polls.count_increase(frames, slots, "published")) + fall - outflow
     # Less can be a sampling error.
     rows = np.flatnonzero(exits > outflow / 2 + 1)
     settings = load_settings(slots[rows].tolist(), start_ms)
     for row in rows.tolist():
         if (own := settings.get(slot := int(slots[row]))) is None:
             continue
-        has_ttl = own.ttl_s < math.inf
+        is_emptied = fall[row] > exits[row] / 2
+        # Without a length limit, only their own TTLs keep removing undelivered messages as they arrive.
+        is_unlimited = min(own.max_length, own.max_bytes) == math.inf and not own.is_temporary
+        # A consumer whose deliveries aren't counted, such as a local shovel, can have taken any number.
+        is_counted = outflow[row] > 0 or not own.detail.last_clients
+        has_ttl = own.ttl_s < math.inf or bool(is_unlimited and is_counted and not is_emptied)
         if has_ttl:
             counters = [own.get_counter(Reason.EXPIRED)]
-        elif fall[row] > exits[row] / 2 and not own.is_temporary:
+        elif is_emptied and not own.is_temporary:
             counters = [UNCOUNTED_OUTFLOW, *map(own.get_counter, Reason)]
         else:
             continue

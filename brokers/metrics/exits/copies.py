@@ -18,13 +18,19 @@ Slots = NDArray[np.uint32]
 _IN_FLIGHT = 3
 
 
-def narrow_by_rejections(readings: Sequence[Reading], routes: ExitRoutes, gain: float, slots: Slots) -> Slots:
+def narrow_by_rejections(readings: Sequence[Reading], routes: ExitRoutes, gains: Floats, slots: Slots) -> Slots:
     """Return the only queue that lost as many messages by rejections as an error queue gained, or else all `slots`."""
     rejections, missing = _count_rejections(readings, routes, slots)
+    gain = gains.sum()
     fits = (rejections > missing / 2) & (abs(gain - missing) <= gain / 4 + 1) & (gain >= _IN_FLIGHT)
     has_retries = fits & np.isin(slots, list(routes.retried))
-    fits = has_retries if has_retries.any() else fits
+    fits = has_retries if has_retries.any() else fits & (abs(gain - missing) <= _measure_skew(gains))
     return slots[fits] if fits.sum() == 1 else slots
+
+
+def _measure_skew(gains: Floats) -> float:
+    """Return how far the counts of copies and of their rejections can be apart, given the copies between readings."""
+    return float(min(gains.sum() / 4, 2 * gains.max(initial=0)) + _IN_FLIGHT)
 
 
 def count_copies(
@@ -66,22 +72,24 @@ def _count_gains(
     waiting = np.zeros((len(readings), len(slots)))
     targets = [target for target, workers in publishers.items() if not columns.keys().isdisjoint(workers)]
     series = select_series(readings, np.array(targets, dtype=np.uint32))
-    gains = fmax(np.diff(series["published"], axis=0), 0).sum(axis=0)
+    gains = fmax(np.diff(series["published"], axis=0), 0)
     for index, target in enumerate(targets):
         workers = np.array(publishers[target], dtype=np.uint32)
         is_wanted = np.isin(workers, slots)
         own = [columns[slot] for slot in workers[is_wanted].tolist()]
         if routes.get_settings(target).detail.waits:
-            retried[own] += gains[index]
+            rejections = _count_rejections(readings, routes, workers)[0] + 1
+            retried[own] += (gains[:, index].sum() * rejections / rejections.sum())[is_wanted]
             waiting[:, own] += fmax(series["total"][:, index, None], 0)
         else:
-            moved[own] += _divide_gain(readings, routes, gains[index], workers)[is_wanted]
+            moved[own] += _divide_gain(readings, routes, gains[:, index], workers)[is_wanted]
     return moved, retried, waiting
 
 
-def _divide_gain(readings: Sequence[Reading], routes: ExitRoutes, gain: float, slots: Slots) -> Floats:
+def _divide_gain(readings: Sequence[Reading], routes: ExitRoutes, gains: Floats, slots: Slots) -> Floats:
     """Divide an error queue's gain among the queues that rejected. Those that also republish for retries go first."""
     rejections, missing = _count_rejections(readings, routes, slots)
+    gain = gains.sum()
     # A larger gain is from consumers that ack what they republish.
     if gain > 1.5 * rejections.sum() + _IN_FLIGHT:
         return np.zeros(len(slots))
@@ -89,7 +97,9 @@ def _divide_gain(readings: Sequence[Reading], routes: ExitRoutes, gain: float, s
     first = claims * np.isin(slots, list(routes.retried))
     others = claims - first
     taken = min(gain, first.sum()) if others.any() else gain
-    shares: Floats = taken * first / max(first.sum(), 1) + (gain - taken) * others / max(others.sum(), 1)
+    # Another queue's consumer may have filled a shared error queue, unless that gained as many as were rejected.
+    rest = (gain - taken) * (len(slots) == 1 or abs(gain - taken - others.sum()) <= _measure_skew(gains))
+    shares: Floats = taken * first / max(first.sum(), 1) + rest * others / max(others.sum(), 1)
     return shares
 
 

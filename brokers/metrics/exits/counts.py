@@ -9,6 +9,7 @@ from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.exits.ledger import MIN_READINGS, Ledger, Starts, build_ledger, compute_increase, pick
 from brokers.metrics.exits.readings import load_readings, select_series
 from brokers.metrics.exits.routes import ExitRoutes
+from brokers.registry.slots import KnownObject
 
 # Outcomes cover this long. On a quiet queue, they reach further back to include this many deliveries.
 SPAN_S, _MIN_DELIVERIES = 120, 20
@@ -71,14 +72,14 @@ def count_exits(ledger: Ledger, start: Starts | None = None) -> ExitCounts:
     )
 
 
-def is_expiring(broker_id: int, at_ms: int, slot: int) -> bool:
+def is_expiring(broker_id: int, at_ms: int, queue: KnownObject) -> bool:
     """Return whether messages have steadily been leaving a queue that delivered none."""
     readings = load_readings(broker_id, at_ms)
-    slots = np.array([slot], dtype=np.uint32)
+    slots = np.array([queue.slot], dtype=np.uint32)
     latest = select_series(readings[-1:], slots)
     if len(readings) < MIN_READINGS or not (latest["published"] > latest["total"]).all() or latest["delivered"].any():
         return False
-    ledger = build_ledger(readings, ExitRoutes({}), slots, {})
+    ledger = build_ledger(readings, ExitRoutes({queue.slot: queue}), slots, {})
     return bool(count_exits(ledger, np.zeros(1, dtype=np.intp)).expired[0] > 0)
 
 

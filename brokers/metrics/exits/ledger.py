@@ -142,7 +142,7 @@ def find_publishers(readings: Sequence[Reading], routes: ExitRoutes) -> dict[int
         columns = np.searchsorted(workers, routes.republishers[slot])
         matches = workers[columns[_match_acks(counts, handled[:, columns])]]
         if len(matches) > 1:
-            matches = narrow_by_rejections(readings, routes, counts.sum(), matches)
+            matches = narrow_by_rejections(readings, routes, counts, matches)
         found[slot] = (_narrow_by_requeues(readings, counts, matches) if len(matches) > 1 else matches).tolist()
     return found
 

@@ -113,10 +113,10 @@ def has_ttl(queue: QueueDetail) -> bool:
     return "x-message-ttl" in queue.arguments or "message-ttl" in queue.effective_policy
 
 
-def has_message_ttls(queue: KnownObject | None, is_expiring: Callable[[int], bool]) -> bool:
+def has_message_ttls(queue: KnownObject | None, is_expiring: Callable[[KnownObject], bool]) -> bool:
     """Return whether a queue's name or behavior shows that each message has its own TTL."""
     if queue is None:
         return False
     stored = decode_stored_detail(queue)
     was_seen_expiring = stored.waits and not has_ttl(stored)
-    return is_named_like_delay_queue(queue.name) or was_seen_expiring or is_expiring(queue.slot)
+    return is_named_like_delay_queue(queue.name) or was_seen_expiring or is_expiring(queue)

@@ -80,12 +80,12 @@ def convert_definitions_to_object_details(
     registered: Mapping[Kind, Mapping[ObjectName, KnownObject]],
     overrides: Mapping[ObjectName, bool] = MappingProxyType({}),
     paces: BrokerPaces | None = None,
-    is_expiring: Callable[[int], bool] = lambda _slot: False,
+    is_expiring: Callable[[KnownObject], bool] = lambda _queue: False,
 ) -> ReportedObjects:
     """Convert a broker's definitions to the details that Warren stores for each object.
 
     `registered` holds the objects that are already stored. `overrides` holds the queues that users marked as
-    dead-letter queues (True) or as ordinary queues (False). `is_expiring` takes a queue's ID.
+    dead-letter queues (True) or as ordinary queues (False).
     """
     declarations = ReportedObjects(remarks=list(declared.remarks), paged=declared.is_queue_list_paginated)
     declarations.complete = frozenset(
@@ -182,7 +182,7 @@ def _encode_queue_details(
     overrides: Mapping[ObjectName, bool],
     remarks: list[str],
     paces: BrokerPaces | None,
-    is_expiring: Callable[[int], bool],
+    is_expiring: Callable[[KnownObject], bool],
 ) -> dict[ObjectName, bytes]:
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = group_by_vhost(declared.operator_policies)

@@ -87,3 +87,25 @@ def test_earlier_losses_are_one_warning_until_each_is_answered(clock):
         replace_expectation(build_expectation(shop.row.pk, question, Origin.USER, clock.now_ms))
         assert len(run_detector(standing_losses.DETECTOR, shop.row).findings) == remaining
     assert not Silence.expectations.filter(origin=Origin.QUESTION).exists()
+
+
+def test_large_burst_warns_after_a_few_earlier_expiries(clock):
+    shop = ScriptedBroker(clock, discards.DETECTOR)
+    quotes = shop.declare("quotes", arguments={"x-message-ttl": 3000})
+    quotes["consumers"] = 1
+    for count in (0, 12, 250):
+        expire(shop, quotes, count)
+        findings = shop.run(5, lambda: expire(shop, quotes, 0)).findings
+    assert [one.severity for one in findings] == ["warning"]
+
+
+@pytest.mark.parametrize(("polls", "severity"), [(14, "notice"), (40, "warning")])
+def test_small_expiry_that_recurs_warns_again_only_if_it_doubles(clock, polls, severity):
+    shop = ScriptedBroker(clock, discards.DETECTOR)
+    quotes = shop.declare("quotes", arguments={"x-message-ttl": 3000})
+    quotes["consumers"] = 1
+    shop.run(8, lambda: expire(shop, quotes, 0))
+    assert [one.severity for one in shop.run(14, lambda: expire(shop, quotes, 4)).findings] == ["warning"]
+    shop.run(45, lambda: expire(shop, quotes, 0))
+    findings = shop.run(polls, lambda: expire(shop, quotes, 4)).findings
+    assert [one.severity for one in findings if not one.is_follow_up] == [severity]

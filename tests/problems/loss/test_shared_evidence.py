@@ -3,9 +3,14 @@
 import pytest
 
 from brokers.detection.detectors import disappearances, discards
+from brokers.metrics.exits.counts import is_expiring
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from tests.problems.loss.support import ScriptedBroker
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
+
+TTL = {"x-message-ttl": 2000}
 
 
 def consume(*queues, count=10):
@@ -20,9 +25,13 @@ def shop(clock):
 
 
 @pytest.mark.parametrize("is_expiry_claimed", [True, False])
-def test_expiry_on_another_queue_explains_no_purge(shop, is_expiry_claimed):
-    orders, quotes = shop.declare("orders", 3000), shop.declare("quotes", arguments={"x-message-ttl": 2000})
-    shop.run(4)
+@pytest.mark.parametrize(("ttl", "is_new"), [(TTL, False), (TTL, True), ({}, False)], ids=["TTL", "new", "own TTLs"])
+def test_expiry_on_another_queue_explains_no_purge(shop, ttl, is_new, is_expiry_claimed):
+    orders = shop.declare("orders", 3000)
+    shop.run(4 * is_new or 1)
+    quotes = shop.declare("quotes", arguments=ttl)
+    if not is_new:
+        shop.run(4)
     orders["ready"] = 0
     quotes["published"] += 3000 * is_expiry_claimed
     shop.totals["discarded_expired_quorum"] += 3000
@@ -76,3 +85,29 @@ def test_retries_through_queues_that_were_never_read_lose_only_what_no_queue_gai
     shop.run(12, fail_four_times)
     found = [(one.name, one.messages) for one in shop.run(4, lambda: consume(work)).findings]
     assert found == ([] if has_error_queue else [("shipping", pytest.approx(60, rel=0.25))])
+
+
+@pytest.mark.parametrize("moved", [0, 3, 7, 20])
+def test_error_queue_that_gains_another_amount_excuses_no_rejection(clock, moved):
+    shop = ScriptedBroker(clock, discards.DETECTOR)
+    orders, billing, error = shop.declare("orders"), shop.declare("billing"), shop.declare("error", named_like_dlq=True)
+    orders["consumers"] = billing["consumers"] = 1
+    shop.run(5, lambda: consume(orders, billing, count=40))
+
+    def reject_and_move():
+        consume(orders, billing, count=40)
+        for queue, names, count in ((orders, ("published", "delivered"), 5), (error, ("published", "ready"), moved)):
+            queue.update({name: queue[name] + count for name in names})
+        shop.totals["discarded_rejected_quorum"] += 5
+
+    found = [(one.name, one.messages) for one in shop.run(24, reject_and_move).findings]
+    assert found == [("orders", pytest.approx(120, rel=0.2))]
+
+
+@pytest.mark.parametrize("limit", [{}, {"x-max-length": 100}])
+def test_overflow_is_no_expiry(clock, limit):
+    shop = ScriptedBroker(clock, discards.DETECTOR)
+    jobs = shop.declare("jobs", 100, arguments=limit | {"x-dead-letter-exchange": "spill"})
+    shop.run(12, lambda: jobs.update(published=jobs["published"] + 20))
+    [queue] = get_latest_snapshot(shop.row.pk).table(Kind.QUEUE).objects
+    assert is_expiring(shop.row.pk, clock.now_ms, queue) == (not limit)

@@ -231,7 +231,7 @@ def _is_routine_expiry(snapshot: LatestSnapshot, episodes: _Episodes, episode: E
         return True
     if is_away and not (own.detail.last_clients or work.worked_ms):
         return not (is_standing and episode.is_fast)
-    if episode.is_fast or (episode.is_repeat and not episode.is_large):
+    if episode.is_fast or episode.is_repeat:
         return not episode.is_fast
     is_stalled = table.get_value(queue.slot, "consumer_state") == ConsumerState.STALLED
     is_overdue = snapshot.at_ms - (work.worked_ms or 0) > 1000 * GRACE_S

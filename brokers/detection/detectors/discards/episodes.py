@@ -51,8 +51,12 @@ class Episode(msgspec.Struct, omit_defaults=True):
     is_large: bool = False
     # When the expiry was last found to be routine.
     routine_ms: int = 0
-    # An earlier episode was small, and was reported.
-    is_repeat: bool = False
+    # The size of an earlier episode that was small, and was reported.
+    reported_messages: float = 0
+
+    @property
+    def is_repeat(self) -> bool:
+        return not self.is_large and self.messages < 2 * self.reported_messages
 
     @property
     def is_small_expiry(self) -> bool:
@@ -61,7 +65,8 @@ class Episode(msgspec.Struct, omit_defaults=True):
     @property
     def is_fast(self) -> bool:
         """Whether a large loss takes no more than a minute."""
-        return self.is_large and self.per_minute >= LARGE_LOSS
+        is_sudden = self.unbroken_messages >= LARGE_LOSS and self.last_ms - self.unbroken_ms <= MINUTE_MS
+        return is_sudden or (self.is_large and self.per_minute >= LARGE_LOSS)
 
     def is_brief(self, settled_ms: int) -> bool:
         """A failover spreads one burst over several readings, so only the time since `settled_ms` counts."""
@@ -117,7 +122,8 @@ class Episode(msgspec.Struct, omit_defaults=True):
             self.unbroken_ms = end_ms
             self.unbroken_messages = 0
         if not self.is_open:
-            self.is_repeat = self.is_small_expiry and self.sightings > 0 and (self.is_repeat or not self.is_routine)
+            if not self.is_routine:
+                self.reported_messages = self.messages * self.is_small_expiry
             self.is_large = False
             self.routine_ms = 0
             self.is_open = True
