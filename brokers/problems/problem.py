@@ -199,7 +199,7 @@ class Problem:
 
     def rewind_to_onset(self, at_ms: int) -> int:
         """Return the onset of the current symptom, if that is known and before `at_ms`."""
-        return min(at_ms, self.finding.onset_ms or at_ms) if self.finding else at_ms
+        return min(at_ms, (self.finding.onset_ms if self.finding else self.symptom_ms) or at_ms)
 
     @property
     def queues(self) -> Sequence[tuple[str, str]]:

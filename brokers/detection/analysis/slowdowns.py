@@ -12,6 +12,7 @@ from brokers.registry.details import decode_queue_detail
 from brokers.registry.slots import BATCH
 
 type Activities = dict[int, Activity | None]
+_MOST_REFRESHED = 200
 
 
 def read_baselines(snapshot: LatestSnapshot, onsets: Mapping[int, int], known: Activities) -> Activities:
@@ -25,9 +26,12 @@ def read_baselines(snapshot: LatestSnapshot, onsets: Mapping[int, int], known: A
     return baselines
 
 
-def read_recent_activity(snapshot: LatestSnapshot, onsets: Mapping[int, int]) -> Activities:
-    starts = {slot: max(onset_ms, snapshot.at_ms - 5 * MINUTE_MS) for slot, onset_ms in onsets.items()}
-    return dict(_iter_activity(snapshot, starts, snapshot.at_ms + 1))
+def read_recent_activity(snapshot: LatestSnapshot, onsets: Mapping[int, int], known: Activities) -> Activities:
+    """Return each queue's activity since its onset, the latest reading last. Many known queues take turns."""
+    waiting = [slot for slot in known if slot in onsets][_MOST_REFRESHED:]
+    due = onsets.keys() - waiting
+    starts = {slot: max(onsets[slot], snapshot.at_ms - 5 * MINUTE_MS) for slot in due}
+    return {slot: known[slot] for slot in waiting} | dict(_iter_activity(snapshot, starts, snapshot.at_ms + 1))
 
 
 def _iter_activity(

@@ -70,6 +70,7 @@ class _State(msgspec.Struct):
     # When each queue was first found stalled during a failover, by ID.
     stalled_ms: dict[int, int] = {}
     baselines: Activities = {}
+    recent: Activities = {}
 
 
 def _detect(context: Context) -> Result:
@@ -95,8 +96,8 @@ def _detect(context: Context) -> Result:
     behind = (one for one in findings if one.code == Code.FALLING_BEHIND)
     onsets = {one.slot: one.onset_ms for one in behind if one.slot is not None and one.onset_ms}
     state.baselines = read_baselines(context.snapshot, onsets, state.baselines)
-    recent = read_recent_activity(context.snapshot, onsets)
-    return Result(fit_advice_to_evidence(context, findings, state.baselines, recent), state=state)
+    state.recent = read_recent_activity(context.snapshot, onsets, state.recent)
+    return Result(fit_advice_to_evidence(context, findings, state.baselines, state.recent), state=state)
 
 
 def _skip_stalls_in_failover(context: Context, state: _State, findings: list[Finding]) -> list[Finding]:

@@ -2,14 +2,18 @@
 
 import pytest
 
+from brokers.detection.analysis.slowdowns import read_recent_activity
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.links import get_problem_url
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.rights import Role
 from dashboard.accounts.tokens import create_token
 from dashboard.problems.queries.details import build_problem_details
+from dashboard.reports.queries.report import build_report
+from dashboard.reports.queries.selection import ReportSelection
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster
 from tests.problems.support import list_problem_rows
@@ -39,7 +43,7 @@ class Shop(Cluster):
         objects = super().build_objects(2 * step)
         self._acked = min(self._published, self._acked + step / self.handling_s)
         ready = self._published - self._acked
-        self._behind_s += step * (ready > 0)
+        self._behind_s = (self._behind_s + step) * (ready > 0)
         objects[Kind.QUEUE][0].figures.update(
             published=self._published,
             delivered=self._acked,
@@ -95,3 +99,23 @@ def test_cause_outlasts_the_period_that_is_compared(clock):
     shop.run(900, 60)
     [row] = list_problem_rows()
     assert row.detail.startswith(CAUSE)
+
+
+def test_report_counts_back_from_the_onset_of_a_resolved_problem(clock):
+    make_rule("Long", measure="ready", above=80)
+    shop, _ = slow_down(clock)
+    shop.handling_s = 0.02
+    shop.run(900, 60)
+    [problem] = build_report(ReportSelection(EVERYTHING, 1, clock.now_ms), clock.now_ms).problems.worst
+    assert (bool(problem.row.ended_ms), problem.change.title) == (True, "Deploy: worker v2")
+
+
+def test_many_lagging_queues_take_turns(clock):
+    shop, _ = slow_down(clock)
+    snapshot = get_latest_snapshot(shop.broker.pk)
+    onsets = dict.fromkeys(range(450), snapshot.at_ms - 60_000)
+    recent, stale_counts = dict.fromkeys(onsets, "stale"), []
+    for _ in range(3):
+        recent = read_recent_activity(snapshot, onsets, recent)
+        stale_counts.append([*recent.values()].count("stale"))
+    assert (stale_counts, recent.keys()) == ([250, 50, 0], onsets.keys())
