@@ -23,7 +23,7 @@ def run_quorum_check(api: Management, last_node: str | None) -> QuorumCheck:
     """Run the check on whichever node responds. `last_node` is the node that served the preceding request.
 
     The response doesn't name its node, and a load balancer may send each request to another one. A refusal is therefore
-    attributed to a node only if that node serves the requests before and after it.
+    attributed to a node only if that node serves the request before it and the two after it.
     """
     try:
         check = api.run_health_check("node-is-quorum-critical")
@@ -31,7 +31,7 @@ def run_quorum_check(api: Management, last_node: str | None) -> QuorumCheck:
             return QuorumCheck()
         if not check.queues:
             return QuorumCheck(error=check.reason or "It gave no reason.")
-        next_node = api.fetch_overview().node
+        next_nodes = {api.fetch_overview().node, api.fetch_overview().node}
     except BrokerError as error:
         return QuorumCheck(error=error.detail)
-    return QuorumCheck(next_node if next_node and next_node == last_node else "", check.queues)
+    return QuorumCheck(last_node if last_node and next_nodes == {last_node} else "", check.queues)

@@ -3,6 +3,7 @@
 import html
 import json
 import re
+from itertools import cycle
 
 import pika
 import pytest
@@ -97,6 +98,19 @@ def test_rabbitmq_refusal_wins_for_the_node_that_answered(nodes, queue, answered
     refusal = QuorumCheck(answered, (CriticalQueue(name="orders"),))
     checks = judge_restarts(nodes, [queue], allow_unreplicated=allow_unreplicated, quorum=refusal)
     assert [check.verdict for check in checks] == verdicts.split()
+
+
+@pytest.mark.parametrize(("nodes", "refusing"), [("a", "a"), ("ab", ""), ("abc", "")])
+def test_refusal_behind_a_round_robin_balancer_has_no_node(nodes, refusing):
+    turns = cycle(nodes)
+
+    def respond(talk, request):
+        body = {"node": next(turns), "status": "failed", "queues": [{"name": "orders", "virtual_host": "/"}]}
+        respond_with(body, 503 if "health" in request.path else 200)(talk, request)
+
+    with misbehaving_server(respond) as server:
+        check = run_quorum_check(Management(Endpoint(server.url)), next(turns))
+    assert (check.node, [queue.name for queue in check.critical]) == (refusing, ["orders"])
 
 
 def test_failed_quorum_check_is_never_safe():
