@@ -12,6 +12,7 @@ from brokers.alerts.models import Channel, Notification, WeeklyReport
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.core.text import formats
+from brokers.jobs.periodic.parts import isolate_row
 from brokers.notifications.message import Message, to_plain_line
 from brokers.notifications.outbox import enqueue_notification
 from brokers.teams.models import Team
@@ -34,18 +35,27 @@ def queue_weekly_reports() -> int:
     monday_ms = now_ms - (now_ms - _FIRST_MONDAY_MS) % clock.WEEK_MS
     queued = 0
     for team in (None, *Team.objects.order_by("name")):
-        if not _select_waiting_channels(team, monday_ms).exists():
-            continue
-        with timezone.override(dt.UTC):
-            report = build_report(ReportSelection(_VIEWER, monday_ms - clock.WEEK_MS, monday_ms, team=team), now_ms)
-            message = _build_summary(report, now_ms)
-        with transaction.atomic():
-            # After waiting for the locks, a new query sees what another worker has just queued.
-            list(Channel.objects.select_for_update().exclude(weekly_report=WeeklyReport.OFF).order_by("pk"))
-            for channel in _select_waiting_channels(team, monday_ms):
-                enqueue_notification(message, channel.pk, team_id=team.pk if team else 0)
-                queued += 1
+        with isolate_row(_build_title(team)):
+            if _select_waiting_channels(team, monday_ms).exists():
+                queued += _queue_report(team, monday_ms, now_ms)
     return queued
+
+
+def _queue_report(team: Team | None, monday_ms: int, now_ms: int) -> int:
+    with timezone.override(dt.UTC):
+        report = build_report(ReportSelection(_VIEWER, monday_ms - clock.WEEK_MS, monday_ms, team=team), now_ms)
+        message = _build_summary(report, now_ms)
+    with transaction.atomic():
+        # After waiting for the locks, a new query sees what another worker has just queued.
+        list(Channel.objects.select_for_update().exclude(weekly_report=WeeklyReport.OFF).order_by("pk"))
+        channels = list(_select_waiting_channels(team, monday_ms))
+        for channel in channels:
+            enqueue_notification(message, channel.pk, team_id=team.pk if team else 0)
+    return len(channels)
+
+
+def _build_title(team: Team | None) -> str:
+    return f"Weekly report for {team.name}" if team else "Weekly report"
 
 
 def _select_waiting_channels(team: Team | None, monday_ms: int) -> QuerySet[Channel]:
@@ -70,7 +80,7 @@ def _build_summary(report: Report, now_ms: int) -> Message:
     query = selection.period.query | ({"team": selection.owner} if team else {})
     return Message(
         status=Notification.Kind.REPORT.value,
-        title=to_plain_line(f"Weekly report{f' for {team.name}' if team else ''}: {selection.period.label} UTC"),
+        title=to_plain_line(f"{_build_title(team)}: {selection.period.label} UTC"),
         at_ms=now_ms,
         lines=tuple(map(to_plain_line, lines)),
         severity=Severity.NOTICE.value,

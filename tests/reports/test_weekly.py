@@ -72,6 +72,16 @@ def test_team_channel_gets_only_its_team(scene, channel, receiver):
     assert not [word for word in ("index", "green", "mail", "rabbit@one") if word in str(body)]
 
 
+@pytest.mark.planted_fault
+def test_failing_report_stops_no_other(scene, channel, receiver, monkeypatch, caplog):
+    scene.orders.notify = [create_channel("team", "webhook", {"url": receiver.url}, weekly_report="teams").name]
+    scene.orders.save()
+    build = weekly.build_report
+    monkeypatch.setattr(weekly, "build_report", lambda selection, at: build(selection if selection.team else None, at))
+    assert queue_weekly_reports() == 1
+    assert "Weekly report was skipped" in caplog.text
+
+
 def test_summary_is_sent_once_a_week(channel, receiver, clock):
     sent = []
     for _ in range(8):
