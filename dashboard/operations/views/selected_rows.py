@@ -120,7 +120,7 @@ def _collect_selected_rows(
     if broker_id is not None and not brokers:
         raise build_broker_not_found_error()
     rows = listing.load_rows(rights, brokers)
-    ordered = listing.filter_and_sort_rows(rows, listing.parse_query(dict(request.GET.lists()))).ordered
+    ordered = listing.filter_and_sort_rows(rows, listing.parse_query(dict(request.GET.lists()))).shown
     ticked = set(request.POST["rows"].split() if _is_from_confirmation_dialog(request) else request.POST.getlist("row"))
     everything = "all" in request.POST and not _is_from_confirmation_dialog(request)
     chosen, lines = SelectedRows(defaultdict(list), [], []), []

@@ -3,9 +3,12 @@
 import pytest
 
 from brokers.core.clock import now_ms
+from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
+from dashboard.operations.views.selected_rows import _collect_selected_rows
 from dashboard.overview.queries.page import build_overview
+from dashboard.queues.lists.listing import Queues
 from tests.problems.support import store_poll
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import EVERYTHING, make_user, snapshot_queue
@@ -38,6 +41,12 @@ def test_idle_helpers_are_collapsed_only_in_the_unfiltered_page(viewer):
     assert len(list_names(client, name="delayed")) == 28
     assert b"".join(client.get("/queues", {"format": "csv"})).count(b"celery_delayed_") == 28
     assert make_api_client(viewer).get(f"/brokers/{broker.pk}/queues")["total"] == 29
+
+
+def test_selecting_all_pages_leaves_out_collapsed_helpers(rf):
+    store_poll(*make_delay_queues(), snapshot_queue("a", "orders", **EMPTY))
+    request = rf.post("/queues", {"all": "1"})
+    assert _collect_selected_rows(request, Queues(), OPERATIONS["queue.delete"], EVERYTHING, None).object_count == 1
 
 
 def test_helper_with_messages_or_a_fault_keeps_its_row(viewer):
