@@ -80,13 +80,6 @@ def build_duration_cell(seconds: float, why: str) -> Cell:
     )
 
 
-def build_data_age_cell(facts: VisibleBrokerState) -> Cell:
-    """Return an element that shows how old a broker's data is. The browser updates the age as time passes."""
-    if facts.at_ms is None:
-        return Cell(text=formats.UNKNOWN, unknown=explain_missing_data(facts))
-    return Cell(since_ms=facts.at_ms, state="" if facts.condition is Condition.LIVE else "stale")
-
-
 def build_sparkline_cell(
     values: NDArray[np.float64],
     times_ms: NDArray[np.int64] | None = None,

@@ -74,7 +74,6 @@ def build_broker_row_cells(facts: VisibleBrokerState, scoped: VisibleBrokerState
     times, ready = scoped.get_sparkline("ready")
     cells: Cells = {
         f"{key}.probe": build_probe_cell(facts),
-        f"{key}.age": cell_builders.build_data_age_cell(facts),
         f"{key}.ready.spark": cell_builders.build_sparkline_cell(ready, times, floor=50),
         f"{key}.dead": cell_builders.build_count_cell(
             count_dead_letters(scoped) if facts.has_fresh_data else math.nan, why

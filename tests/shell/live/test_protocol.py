@@ -97,7 +97,7 @@ async def test_numbers_do_not_wait_for_text(topic, monkeypatch) -> None:
     proceed.set()
     text = await socket.receive_frame()
     assert text["charts"]
-    assert not {key for key in numbers["cells"] if not key.endswith(".age")} & text.get("cells", {}).keys()
+    assert not numbers["cells"].keys() & text.get("cells", {}).keys()
     await socket.leave()
 
 

@@ -194,7 +194,6 @@ def sort_vhosts_by_severity(
 def _build_header_cells(facts: VisibleBrokerState, problems: OpenProblems) -> Cells:
     return {
         f"b.{facts.id}.state": build_broker_state_cell(facts, problems),
-        f"b.{facts.id}.age": cell_builders.build_data_age_cell(facts),
         "page.summary": Cell(text=describe_broker(facts)),
         "page.balance": Cell(text=_describe_rates_and_backlog_trend(facts)),
         "page.checked": Cell(text=formats.format_time_with_seconds(facts.at_ms)),

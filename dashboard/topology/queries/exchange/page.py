@@ -70,14 +70,13 @@ def fetch_exchange_page(broker: Broker, vhost: str, name: str, *, sees_all_vhost
         exchange = calls.fetch_json(*place)
         if exchange is None:
             return ExchangePage(gone=True)
-        source = calls.fetch_json(*place, "bindings", "source") or []
+        # The default exchange has an implicit binding for every queue.
+        source = (calls.fetch_json(*place, "bindings", "source") or []) if name else []
         destination = calls.fetch_json(*place, "bindings", "destination") or []
     except DecryptionError as error:
         return ExchangePage(problem=str(error))
     except BrokerError as error:
         return ExchangePage(problem=error.detail if sees_all_vhosts else f"The request to {broker.name} failed.")
-    # Each queue is bound to the default exchange by its name.
-    source = [binding for binding in source if binding["source"]]
     return ExchangePage(
         type=exchange.get("type", ""),
         features=_format_exchange_features(exchange),
