@@ -35,6 +35,7 @@ from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.status.details import get_queue_traits
 from brokers.status.loss_evidence import ClusterHistory
+from brokers.status.nodes import has_resource_alarm
 from brokers.status.steps import Step
 from brokers.status.text.overflow import describe_full_queue
 from brokers.status.text.work import describe_missed_pace, get_queue_work
@@ -71,6 +72,13 @@ class _State(msgspec.Struct):
     stalled_ms: dict[int, int] = {}
     baselines: Activities = {}
     recent: Activities = {}
+    # The start and end of the time in which alarms last distorted the input.
+    blocked_s: tuple[float, float] = (0, 0)
+
+    def record_alarm(self, at_s: float) -> None:
+        """An alarm is noticed late, and publishers catch up after it. Alarms that recur within 10 minutes are one."""
+        start_s, end_s = self.blocked_s
+        self.blocked_s = start_s if at_s - end_s < 600 else at_s - 15, at_s + 60
 
 
 def _detect(context: Context) -> Result:
@@ -81,8 +89,11 @@ def _detect(context: Context) -> Result:
         template = _TEMPLATES[group.state or ConsumerState.STOPPED]
         template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
         findings += build_queue_findings(context.snapshot, group.members, template).values()
-    findings += _keep_unrecovered(context, {slot for group in analysis.queues for slot in group.members})
     state = context.load_state(_State)
+    if has_resource_alarm(context.snapshot):
+        state.record_alarm(context.snapshot.at_ms / 1000)
+    reported = {slot for group in analysis.queues for slot in group.members}
+    findings += _keep_unrecovered(context, reported, is_blocked=context.snapshot.at_ms / 1000 < state.blocked_s[1])
     findings = _skip_stalls_in_failover(context, state, findings)
     findings = flag_unused_queues(context.snapshot, _skip_expiring_by_design(context, findings))
     is_down = any(node.running == 0 and node.drained_ms is None for node in analysis.nodes)
@@ -95,8 +106,8 @@ def _detect(context: Context) -> Result:
     findings = add_onsets(context, _skip_delay_after_surges(context, findings), CONSUMER_STATES)
     behind = (one for one in findings if one.code == Code.FALLING_BEHIND)
     onsets = {one.slot: one.onset_ms for one in behind if one.slot is not None and one.onset_ms}
-    state.baselines = read_baselines(context.snapshot, onsets, state.baselines)
-    state.recent = read_recent_activity(context.snapshot, onsets, state.recent)
+    state.baselines = read_baselines(context.snapshot, onsets, state.baselines, state.blocked_s)
+    state.recent = read_recent_activity(context.snapshot, onsets, state.recent, state.blocked_s)
     return Result(fit_advice_to_evidence(context, findings, state.baselines, state.recent), state=state)
 
 
@@ -127,8 +138,8 @@ def _discards_soon(own: ExitSettings) -> bool:
     return own.ttl_s < FIRST_GRACE_S and own.exchange is None and not own.detail.last_clients
 
 
-def _keep_unrecovered(context: Context, reported: set[int]) -> Iterator[Finding]:
-    """A state that is unknown, or tentative again after a gap in the polls, is no recovery."""
+def _keep_unrecovered(context: Context, reported: set[int], *, is_blocked: bool) -> Iterator[Finding]:
+    """A state that is unknown, or tentative again after a gap in the polls, is no recovery. Nor is blocked input."""
     table = context.snapshot.table(Kind.QUEUE)
     for old in context.previous:
         if old.slot is None or old.slot in reported or old.severity is Severity.NOTICE:
@@ -137,7 +148,8 @@ def _keep_unrecovered(context: Context, reported: set[int]) -> Iterator[Finding]
         if row is None or table.objects[row].gone_ms or get_queue_traits(table.objects[row]).paused:
             continue
         state = table.get_value(old.slot, "consumer_state")
-        if math.isnan(state) and table.get_value(old.slot, "ready") != 0:
+        is_unknown = math.isnan(state) or (is_blocked and old.code == Code.FALLING_BEHIND)
+        if is_unknown and table.get_value(old.slot, "ready") != 0:
             yield old
         elif state in _TEMPLATES and table.get_value(old.slot, "tentative") == 1:
             yield build_queue_findings(context.snapshot, [old.slot], _TEMPLATES[ConsumerState(int(state))])[old.slot]

@@ -1,7 +1,7 @@
 """Sums up what a queue's publishers and consumers did in a period."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -40,13 +40,19 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True):
         return self.consumer_s / self.attempts if self.attempts >= FEWEST_MESSAGES else math.nan
 
 
-def measure_activity(times_s: Floats, series: Mapping[str, Floats], *, has_single_active: bool) -> Activity | None:
-    """Return None if the counters cover too little of the period, or miss some of the queue's traffic."""
+def measure_activity(
+    times_s: Floats, series: Mapping[str, Floats], *, has_single_active: bool, blocked_s: Sequence[float] = (0, 0)
+) -> Activity | None:
+    """Return None if the counters cover too little of the period, or miss some of the queue's traffic.
+
+    `blocked_s` is the start and end of a time that is left out, because an alarm was holding back the input.
+    """
     is_read = ~np.isnan(series["delivered"] + series["acknowledged"] + series["ready"] + series["unacked"])
     read = {name: np.nan_to_num(values[is_read]) for name, values in series.items()}
     changes = {name: np.diff(values) for name, values in read.items()}
     # A counter that fell was reset.
     is_counted = np.all([changes[name] >= 0 for name in _COUNTERS], axis=0)
+    is_counted &= (times_s[is_read][1:] <= blocked_s[0]) | (times_s[is_read][:-1] >= blocked_s[1])
     spans_s = np.diff(times_s[is_read]) * is_counted
     seconds = float(spans_s.sum())
     active = np.minimum(series["consumers"], 1 if has_single_active else math.inf)

@@ -40,10 +40,11 @@ class Shop(Cluster):
         Annotation.objects.create(at_ms=self.clock.now_ms + 1000, text=text, kind="deploy", broker=self.broker)
 
     def build_objects(self, step: int):
-        objects = super().build_objects(2 * step)
+        is_blocked = "a" in self.faults
+        objects = super().build_objects(0 if is_blocked else 2 * step)
         self._acked = min(self._published, self._acked + step / self.handling_s)
         ready = self._published - self._acked
-        self._behind_s = (self._behind_s + step) * (ready > 0)
+        self._behind_s = (self._behind_s + step) * (ready > 0 and not is_blocked)
         objects[Kind.QUEUE][0].figures.update(
             published=self._published,
             delivered=self._acked,
@@ -116,6 +117,20 @@ def test_many_lagging_queues_take_turns(clock):
     onsets = dict.fromkeys(range(450), snapshot.at_ms - 60_000)
     recent, stale_counts = dict.fromkeys(onsets, "stale"), []
     for _ in range(3):
-        recent = read_recent_activity(snapshot, onsets, recent)
+        recent = read_recent_activity(snapshot, onsets, recent, (0, 0))
         stale_counts.append([*recent.values()].count("stale"))
     assert (stale_counts, recent.keys()) == ([250, 50, 0], onsets.keys())
+
+
+def test_alarm_is_no_recovery_and_no_change_of_input(clock):
+    shop, _ = slow_down(clock)
+    shop.faults["a"] = "alarm"
+    titles = shop.run_for_titles(150, STEP_S)["on-call"]
+    shop.faults.clear()
+    for _ in range(16):
+        titles += shop.run_for_titles(STEP_S, STEP_S).get("on-call", [])
+        [row] = [one for one in list_problem_rows() if one.problem.fault.name == "pay.a"]
+        assert row.detail.startswith(CAUSE)
+    assert [title for title in titles if "behind" in title] == []
+    report = build_report(ReportSelection(EVERYTHING, 1, clock.now_ms), clock.now_ms)
+    assert [one.row.problem.fault.code for one in report.problems.worst] == ["memory", BACKLOG]
