@@ -207,6 +207,17 @@ def test_queue_full_forecast_also_mentions_the_stalled_consumer() -> None:
     assert "not acking" in problem.detail
 
 
+@pytest.mark.parametrize(
+    ("depths", "titles"), [([0, 0, 0, 0, 280, 220, 160], []), ([0, 90, 60, 150, 120, 210, 180], ["Full in 1 min"])]
+)
+def test_one_burst_that_is_draining_is_no_forecast(depths, titles) -> None:
+    broker, limited, at_ms = make_broker("shop"), QueueDetail(type="classic", arguments={"x-max-length": 300}), now_ms()
+    for seconds, ready in zip(range(60, -1, -10), depths, strict=True):
+        queue = snapshot_queue("a", "export", detail=limited, ready=ready, unacked=1, consumers=1)
+        append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=at_ms - 1_000 * seconds)
+    assert [problem.title for problem in list_problem_rows(at_ms=at_ms)] == titles
+
+
 def test_suggested_commands_have_a_copy_button() -> None:
     append_snapshot(make_broker("shop"), {Kind.VHOST: [SnapshotObject("", "shut", {}, VhostDetail(readable=False))]})
     client = signed_in(make_user(None, Role.ADMINISTRATOR))

@@ -8,6 +8,7 @@ import numpy as np
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
 from brokers.registry.temporary_queues import is_known_as_temporary
 from brokers.status.details import get_queue_traits
 from brokers.status.queue_capacity import LengthLimit
@@ -55,6 +56,13 @@ def find_nearly_full_queues(snapshot: LatestSnapshot, intended: Collection[tuple
         limit = get_queue_traits(queue).loses_above
         if limit is not None and (queue.vhost, queue.name) not in intended and not is_known_as_temporary(queue):
             seconds = forecast_seconds_until_full(snapshot, row)
-            if seconds <= HORIZON_S:
+            if seconds <= HORIZON_S and not _is_draining_after_burst(snapshot, queue.slot):
                 filling[row] = seconds
     return filling
+
+
+def _is_draining_after_burst(snapshot: LatestSnapshot, slot: int) -> bool:
+    """One burst, which can span two polls, stays in the last minute's growth but is no trend."""
+    steps = np.nan_to_num(np.diff([one.table(Kind.QUEUE).value(slot, TOTAL) for one in snapshot.recent]))
+    rises = np.flatnonzero(steps > steps.max(initial=0) / 10)
+    return bool(len(rises) and rises[-1] - rises[0] < 2 and steps[rises[-1] + 1 :].sum() < 0)
