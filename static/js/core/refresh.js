@@ -125,8 +125,10 @@ export function createPageRefresher({ after, signedOut }) {
   function patchPage(html) {
     const fresh = new DOMParser().parseFromString(html, "text/html");
     const isSameContext = fresh.body.dataset.context === document.body.dataset.context;
+    // Charts that appear on an empty page need its time range, which is read when the page loads.
+    const hasNewRange = fresh.getElementById("time-config") && !document.getElementById("time-config");
     // Nobody clicks on a wall display, so this is how it gets the styles and scripts of an upgrade.
-    if (!isSameContext && canReload()) {
+    if ((!isSameContext || hasNewRange) && canReload()) {
       location.reload();
       return;
     }
