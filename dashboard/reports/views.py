@@ -44,7 +44,7 @@ def report_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespo
         "broker": broker,
         "teams": teams.teams,
         "trend_days": TREND_DAYS,
-        "open_url": _build_url(OPEN_PROBLEMS, selection, {"owner": selection.owner}),
+        "open_url": _build_url(OPEN_PROBLEMS, selection, {"owner": selection.owner}) if end_ms == now_ms else "",
         "history_url": _build_url(PROBLEM_HISTORY, selection, {"owner": selection.owner} | selection.period.query),
         "access_url": _build_url(TIMELINE, selection, {"type": "access"} | selection.period.query),
         "replays_url": _build_url(REPLAYS, selection, {}),

@@ -45,6 +45,8 @@ def _queue_report(team: Team | None, monday_ms: int, now_ms: int) -> int:
     with timezone.override(dt.UTC):
         report = build_report(ReportSelection(_VIEWER, monday_ms - clock.WEEK_MS, monday_ms, team=team), now_ms)
         message = _build_summary(report, now_ms)
+    if report.first_poll_ms >= monday_ms:
+        return 0
     with transaction.atomic():
         # After waiting for the locks, a new query sees what another worker has just queued.
         list(Channel.objects.select_for_update().exclude(weekly_report=WeeklyReport.OFF).order_by("pk"))
@@ -77,6 +79,8 @@ def _build_summary(report: Report, now_ms: int) -> Message:
         # A team's channel gets nothing about the nodes, which all teams share.
         *_iter_capacity_lines(() if team else report.peaks),
     ]
+    if report.first_poll_ms > selection.start_ms:
+        lines.append(f"No data before {formats.to_datetime(report.first_poll_ms, dt.UTC):%d %b %H:%M}")
     query = selection.period.query | ({"team": selection.owner} if team else {})
     return Message(
         status=Notification.Kind.REPORT.value,

@@ -14,6 +14,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
 from dashboard.charts.queries.page import read_chart_points
+from tests.problems.cluster import Cluster
 from tests.reports.scene import MIB, MONDAY, NODE, NOW, add_node_history, add_problem
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_user, snapshot_queue
@@ -169,3 +170,15 @@ def test_invalid_periods_are_explained(scene):
     api = make_api_client(user)
     for query in ("from=soon", "from=now-1h&to=now-2h", "from=2099-01-01T00:00:00Z", "to=0"):
         assert api.status(f"/report?{query}") == 422, query
+
+
+def test_open_problems_stay_while_the_broker_has_no_current_data(clock, db):
+    shop = Cluster(clock)
+    shop.faults["pay.a"] = "stalled"
+    shop.run(300)
+    clock.advance(600)
+    [problem] = shop.problems.inactive
+    assert problem.lacks_data
+    _, context, text = open_report(make_user(None, Role.VIEWER))
+    assert "Stalled" in [one.row.title for one in context["report"].problems.worst]
+    assert "No data before" in text

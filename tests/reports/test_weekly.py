@@ -8,6 +8,7 @@ from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.channels.form import FormError
 from brokers.notifications.channels.services import create_channel, update_channel
 from brokers.notifications.delivery import send_due_notifications
+from brokers.registry.models import BrokerObject
 from dashboard.accounts.models import Role
 from dashboard.reports import weekly
 from dashboard.reports.weekly import queue_weekly_reports
@@ -80,6 +81,14 @@ def test_failing_report_stops_no_other(scene, channel, receiver, monkeypatch, ca
     monkeypatch.setattr(weekly, "build_report", lambda selection, at: build(selection if selection.team else None, at))
     assert queue_weekly_reports() == 1
     assert "Weekly report was skipped" in caplog.text
+
+
+def test_summary_begins_with_the_first_week_that_has_data(channel, receiver, clock):
+    BrokerObject.objects.update(first_seen_ms=clock.now_ms)
+    assert deliver(channel, receiver) == []
+    clock.advance(7 * DAY_MS / 1000)
+    [body] = deliver(channel, receiver)
+    assert "No data before 24 Nov 00:20" in body["text"]
 
 
 def test_summary_is_sent_once_a_week(channel, receiver, clock):

@@ -111,9 +111,11 @@ def _iter_peaks(
     for metric in _LABELS:
         if metric not in target.metrics or np.isnan(series.values[metric]).all():
             continue
-        worst = series.low[metric] if metric == "disk_free" else series.high[metric]
+        # A limit that changed within a step counts with its strictest value.
+        values, strictest = (series.low, series.high) if metric == "disk_free" else (series.high, series.low)
+        worst = values[metric]
         at = int(np.nanargmin(worst) if metric == "disk_free" else np.nanargmax(worst))
-        limits = series.values[_LIMITS[metric]] if metric in _LIMITS else np.full(len(worst), connection_limit)
+        limits = strictest[_LIMITS[metric]] if metric in _LIMITS else np.full(len(worst), connection_limit)
         latest_limit = next((limit for limit in reversed(limits.tolist()) if not math.isnan(limit)), math.nan)
         per_day, reached_ms = _fit_trend(recent, metric, latest_limit, end_ms)
         url = build_explore_url(metric, target.kind, broker.id, "", node, window.query)

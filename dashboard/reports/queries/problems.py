@@ -55,7 +55,8 @@ class ProblemSummary:
 def summarize_problems(selection: ReportSelection, listed: open_problems.OpenProblems, now_ms: int) -> ProblemSummary:
     """Summarize the problems that were open at some time in the period. An open incident counts once."""
     filters = Filters(period=selection.period)
-    active = collapse_incidents(_select_reported(selection, filters.filter_problems(listed.active)))
+    unresolved = [problem for problem in listed.all if problem.active or problem.lacks_data]
+    active = collapse_incidents(_select_reported(selection, filters.filter_problems(unresolved)))
     resolved = _select_reported(selection, filters.filter_problems(open_problems.list_ending_problems(listed, filters)))
     resolved_count = len(resolved)
     for broker in listed.brokers.values():

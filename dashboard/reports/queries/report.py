@@ -8,6 +8,7 @@ from django.db.models import Q
 from django.db.models.fields.json import KT
 from django.utils import timezone
 
+from brokers.detection.expectations.standing import find_first_poll_ms
 from brokers.jobs.models import Job
 from brokers.messages.ledger.spec import REPLAY
 from brokers.teams.ownership import load_owners
@@ -40,6 +41,8 @@ class Report:
     peaks: Sequence[Peak]
     # The reader can't see the nodes of some of the report's brokers.
     hides_nodes: bool
+    # When the first of the brokers was first polled, or now if none was.
+    first_poll_ms: int
 
 
 def build_report(selection: ReportSelection, now_ms: int) -> Report:
@@ -70,6 +73,7 @@ def build_report(selection: ReportSelection, now_ms: int) -> Report:
         has_more_access_changes=timeline.older is not None or len(changes) > MOST_ROWS,
         peaks=[peak for facts in brokers if facts.sees_all_vhosts for peak in list_peaks(selection, facts)],
         hides_nodes=not all(facts.sees_all_vhosts for facts in brokers),
+        first_poll_ms=min(filter(None, map(find_first_poll_ms, listed.brokers)), default=now_ms),
     )
 
 

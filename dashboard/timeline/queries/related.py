@@ -102,7 +102,7 @@ def _iter_node_events(rights: Rights, problem: Problem, start_ms: int) -> Iterat
     for event in list_changes_in_preceding_hour(rights, broker, start_ms, categories={Category.NODES}):
         lead_ms = start_ms - event.at_ms
         is_own = fault.kind == Kind.BROKER or (fault.kind == Kind.NODE and event.summary == fault.name)
-        is_same_fault = event.action == f"node.{(problem.failed_health_check or fault.code).removeprefix('node_')}"
+        is_same_fault = event.action.startswith(f"node.{fault.code.removeprefix('node_')}")
         if is_own and is_same_fault and lead_ms < SLACK_MS:
             continue
         if is_own or lead_ms <= _NODE_EFFECT_MS:
