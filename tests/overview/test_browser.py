@@ -79,3 +79,16 @@ def test_user_can_navigate_to_a_stalled_consumer_by_keyboard(
     expect(page.get_by_text("Closed nightly-mailer.")).to_be_visible()
     with pika.BlockingConnection(pika.URLParameters(f"{any_broker.amqp.rsplit('/', 1)[0]}/{vhost}")) as connection:
         assert connection.channel().queue_declare(stalled, passive=True).method.message_count == 50
+
+
+@pytest.mark.slow
+def test_open_overview_draws_the_charts_of_its_first_broker(new_context, make_dashboard, any_broker):
+    server = make_dashboard()
+    page = new_context().new_page()
+    sign_in_page(page, server)
+    page.goto(f"{server.url}/")
+    expect(page.locator("#live-state")).to_have_attribute("data-state", "live")
+    settings = {"name": "first", **any_broker.warren_settings}
+    assert server.api(server.token()).post(f"{server.url}/api/v1/brokers", json=settings).ok
+    expect(page.locator(".js-plotly-plot").first).to_be_visible(timeout=3 * TIMEOUT_MS)
+    server.stop()

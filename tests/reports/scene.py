@@ -75,7 +75,7 @@ def add_replay(broker, vhost, queue, at_ms):
     )
 
 
-def add_node_history(broker, days):
+def add_node_history(broker, days, limit_at_spike=1000):
     """Memory grows by 10 MiB a day to 700 MiB, and the disk loses 100 MiB a day. Each has one spike."""
     level = Level.TEN_MINUTES
     age_days = np.arange(-days * DAY_MS, 0, level.resolution_ms) / DAY_MS
@@ -88,6 +88,7 @@ def add_node_history(broker, days):
     }
     spike = -(2 * DAY_MS + HOUR_MS) // level.resolution_ms
     values["memory_used"][spike] = 900 * MIB
+    values["memory_limit"][spike] = limit_at_spike * MIB
     values["disk_free"][spike] = 40_960 * MIB
     values["connections"][spike] = 75
     slots = np.array([BrokerObject.objects.get(broker=broker, kind="node").slot], np.uint32)

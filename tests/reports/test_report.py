@@ -121,6 +121,12 @@ def test_peaks_equal_the_linked_charts(scene):
         assert peak.value == (np.nanmin(band) if peak.metric == "disk_free" else np.nanmax(band))
 
 
+def test_limit_that_changed_within_a_step_is_no_average(scene):
+    add_node_history(scene.broker, 14, limit_at_spike=600)
+    memory = make_api_client(make_user(None, Role.VIEWER)).get("/report?from=now-14d")["peaks"][0]
+    assert memory["limit"] == pytest.approx(600 * MIB, rel=0.001)
+
+
 @pytest.mark.parametrize("period", ["now-1d", "now-7d", "now-365d"])
 def test_trend_is_a_straight_line_whatever_the_period(scene, period):
     add_node_history(scene.broker, 14)

@@ -46,6 +46,9 @@ def test_events_of_other_objects_are_left_out() -> None:
 
     assert list_titles("queue", "shop", "orders") == ["Last consumer left orders", "Deploy: v2"]
     assert list_titles("node", "", "a") == ["Disk alarm", "a restarted"]
+    resolved_alarm = Problem(ProblemIdentity(broker.pk, "node", "", "a", "disk"), broker)
+    before_alarm = list_related_changes(ADMIN, resolved_alarm, start - 15 * MINUTE)
+    assert {event.title for event in before_alarm} == {"a restarted", "b restarted"}
     assert list_titles("vhost", "shop", "shop") == []
     [permission] = list_titles("user", "shop", "billing")
     assert "billing" in permission
