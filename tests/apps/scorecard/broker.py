@@ -22,7 +22,8 @@ def start_broker(
 ) -> Iterator[Environment]:
     setup = workloads[0].setup
     folder.mkdir(parents=True, exist_ok=True)
-    setup.install()
+    if setup.install:
+        setup.install()
     with ExitStack() as stack:
         cluster = LocalCluster(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="scorecard-"))), version)
         stack.callback(cluster.stop)

@@ -1,5 +1,6 @@
 """The scorecard must fail a Warren that is late, vague or noisy, or that notifies the wrong team."""
 
+import pickle
 from dataclasses import replace
 
 from tests.apps.scorecard.catalog import WORKLOADS
@@ -77,3 +78,7 @@ def test_threshold_fires_once_after_an_unbroken_minute():
     ]
     responses["/api/queues"][3] = {"at_ms": 90_000, "severity": "warning", "status": 0}
     assert evaluate_thresholds(Recording("", 0, [], list(depths), responses), 100) == [Alert("depth", "shop", "q", 120)]
+
+
+def test_workloads_can_return_from_the_process_that_scores_them():
+    assert pickle.loads(pickle.dumps(WORKLOADS)).keys() == WORKLOADS.keys()

@@ -32,7 +32,7 @@ class Setup:
     config: Mapping[str, object] = field(default_factory=dict)
     plugins: tuple[str, ...] = ()
     # Installs the libraries of its applications, before the clock starts.
-    install: Callable[[], object] = lambda: None
+    install: Callable[[], object] | None = None
     # Adds a TLS listener whose certificate expires after this many days.
     certificate_days: int = 0
     # How long the workloads run before Warren's first poll.
