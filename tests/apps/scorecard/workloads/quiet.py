@@ -13,7 +13,7 @@ _add_routine = partial(QUIET.add, allowed_warnings=1, loses=True)
 
 @QUIET.add("invoices", fault_s=_FAULT_S, deadline_s=420, cause=("losing rejected", "invoices.work"), loses=True)
 def few_rejections_lose_their_route(app: Application) -> None:
-    app.consume(dead := app.declare("dlq"))
+    dead = app.declare("dlq")
     policy = {"dead-letter-exchange": "", "dead-letter-routing-key": dead}
     path = f"policies/{app.vhost}/{app.name}"
     app.api("PUT", path, {"pattern": rf"^{app.name}\.work$", "definition": policy, "priority": 50})
