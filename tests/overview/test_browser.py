@@ -91,4 +91,5 @@ def test_open_overview_draws_the_charts_of_its_first_broker(new_context, make_da
     settings = {"name": "first", **any_broker.warren_settings}
     assert server.api(server.token()).post(f"{server.url}/api/v1/brokers", json=settings).ok
     expect(page.locator(".js-plotly-plot").first).to_be_visible(timeout=3 * TIMEOUT_MS)
+    page.close()
     server.stop()
