@@ -10,6 +10,7 @@ from dataclasses import replace
 from email import message_from_bytes, policy
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
@@ -119,7 +120,7 @@ def test_slow_and_oversized_responses_are_cut_off(monkeypatch: pytest.MonkeyPatc
         with bad.misbehaving_server(behaviour) as server, monkeypatch.context() as patched:
             if "0.4 s" in detail:
                 patched.setattr(outgoing, "LIMITS", replace(outgoing.LIMITS, total=0.4))
-            tried = attempt_delivery(make_webhook(server.url, url=server.url), MESSAGE, KEY)
+            tried = attempt_delivery(make_webhook(uuid4().hex, url=server.url), MESSAGE, KEY)
         assert not tried.is_delivered
         assert not tried.is_refused
         assert detail in tried.detail
