@@ -26,14 +26,14 @@ class Claims:
     """The messages that left queues undelivered in a period, by counter, and by whether the queue's TTL explains it."""
 
     totals: Counter[tuple[str, bool]] = field(default_factory=Counter)
-    by_queue: Counter[tuple[str, int]] = field(default_factory=Counter)
+    by_queue: Counter[tuple[str, bool, int]] = field(default_factory=Counter)
 
     def divide(self, count: float, counter: str, slot: int, missing: float, own: ExitSettings) -> tuple[float, float]:
         """Return what is left of a count for queues like this one, and this one's share. Queues with a TTL go first."""
         has_ttl = own.ttl_s < math.inf and counter == own.get_counter(Reason.EXPIRED)
-        rest = count if has_ttl else max(count - self.totals[counter, True], 0)
-        others = self.totals[counter, has_ttl] - self.by_queue[counter, slot]
-        return rest, rest * missing / (missing + others)
+        others = {key: self.totals[counter, key] - self.by_queue[counter, key, slot] for key in (False, True)}
+        rest = count if has_ttl else max(count - others[True], 0)
+        return rest, rest * missing / (missing + others[has_ttl])
 
 
 def find_claims(counted: Sequence[Snapshot], load_settings: LoadSettings, start_ms: int, end_ms: int) -> Claims:
@@ -68,5 +68,5 @@ def find_claims(counted: Sequence[Snapshot], load_settings: LoadSettings, start_
             continue
         for counter in counters:
             claims.totals[counter, has_ttl] += round(exits[row])
-            claims.by_queue[counter, slot] += round(exits[row])
+            claims.by_queue[counter, has_ttl, slot] += round(exits[row])
     return claims

@@ -38,6 +38,16 @@ def test_expiry_on_another_queue_explains_no_purge(shop, ttl, is_new, is_expiry_
     assert [(one.name, one.messages) for one in shop.run(4).findings] == [("orders", 3000)] * is_expiry_claimed
 
 
+def test_burst_that_expires_by_its_own_ttls_is_no_purge(shop):
+    quotes = shop.declare("quotes")
+    shop.run(4)
+    quotes.update(published=3000, ready=3000)
+    shop.run(1)
+    quotes["ready"] = 0
+    shop.totals["discarded_expired_quorum"] += 3000
+    assert shop.run(4).findings == []
+
+
 @pytest.mark.parametrize(("shoveled", "expected"), [(6000, []), (3000, [("vhost", 3000, {"a", "b"})])])
 def test_one_problem_names_the_queues_that_a_shovel_may_have_drained(shop, shoveled, expected):
     queues = [shop.declare(name, 3000) for name in "ab"]
