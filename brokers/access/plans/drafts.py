@@ -23,7 +23,13 @@ from brokers.access.plans.steps import (
     explain_topic_permission_conflict,
     find_topic_permission_conflict,
 )
-from brokers.access.plans.warnings import PlanWarning, WarrenAccounts, build_plan_warnings, warn_about_new_names
+from brokers.access.plans.warnings import (
+    PlanWarning,
+    WarrenAccounts,
+    build_plan_warnings,
+    warn_about_copies,
+    warn_about_new_names,
+)
 from brokers.access.queue_facts import QueueFacts
 from brokers.access.queue_findings import OTHER_QUEUES, QueueAudit, drop_covered_findings
 from brokers.access.records import Key, RecordKind, Records, Value
@@ -110,7 +116,7 @@ def build_plan_draft(
     digests = hash_contents_of_vhosts_to_delete(planned, state.access)
     preview = PlanPreview(
         tuple(compute_access_changes_per_user(planned, state.access, more)),
-        (*warned, *warn_about_new_names(planned), *new),
+        (*warned, *warn_about_new_names(planned), *warn_about_copies(edits, after), *new),
         solved=solved,
         deleted=digests,
     )

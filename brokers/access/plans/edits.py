@@ -17,6 +17,7 @@ OPERATIONS: Final[Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "set_topic_permissions": (("user", _VHOSTS, "exchange"), ("write", "read")),
     "clear_topic_permissions": (("user", _VHOSTS), ("exchange",)),
     "add_user": (("user",), ("tags", "without_password")),
+    "copy_user": (("user", "new_user"), ("without_password",)),
     "set_user_tags": (("user", "tags"), ()),
     "change_password": (("user",), ()),
     "delete_user": (("user",), ()),
@@ -35,7 +36,7 @@ VHOST_LIMITS: Final = ("max-connections", "max-queues")
 MOST_EDITS: Final = 1_000
 # Passwords are generated during the request, because they are shown only to the user who applies the plan.
 MOST_PASSWORDS: Final = 200
-_WITH_PASSWORD: Final = frozenset({"add_user", "change_password"})
+_WITH_PASSWORD: Final = frozenset({"add_user", "copy_user", "change_password"})
 # The length limit of an AMQP short string.
 _LONGEST_NAME: Final = 255
 _LARGEST_LIMIT: Final = 2**53
@@ -46,6 +47,7 @@ class Edit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
 
     - `vhost`: one or more vhost names.
     - `vhost_pattern`: selects every matching vhost.
+    - `new_user`: the name of the copy of `user`.
     - `without_password`: creates a user without a password, for example for certificate authentication.
     """
 
@@ -62,6 +64,7 @@ class Edit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
     description: str | None = None
     default_queue_type: str | None = None
     without_password: bool | None = None
+    new_user: str | None = None
 
     @property
     def vhosts(self) -> tuple[str, ...]:
@@ -131,13 +134,14 @@ def _parse_edit(fields: Any, number: int) -> Edit:
 
 def _validate_names(edit: Edit, number: int) -> None:
     named = [("user", edit.user), *(("vhost", vhost) for vhost in edit.vhosts), ("exchange", edit.exchange or None)]
+    named.append(("new_user", edit.new_user))
     if edit.operation == "set_topic_permissions" and not edit.exchange:
         detail = "Enter a topic exchange. Topic permissions on the default exchange have no effect."
         raise EditError(detail, number, "exchange")
     if edit.vhost == ():
         raise EditError("`vhost` is an empty list.", number, "vhost")
     for field, name in named:
-        problem = "" if name is None else _get_name_error(field, name)
+        problem = "" if name is None else _get_name_error(field.replace("_", " "), name)
         if problem:
             raise EditError(problem, number, field)
     for text in (*(name for _, name in named), edit.configure, edit.write, edit.read, edit.description):

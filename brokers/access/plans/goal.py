@@ -126,6 +126,14 @@ class _EditApplier:
                 f"The {name} pattern {quote_name(expression)} is not a valid regular expression.{advice}", name
             )
 
+    def create_user(self, name: str, tags: list[str], field: str) -> None:
+        key = Key(RecordKind.USER, name)
+        if key in self.goal.records:
+            raise self.build_error(f"User {quote_name(name)} already exists.", field)
+        self.goal.records[key] = {"tags": tags}
+        if not self.edit.without_password:
+            self.goal.passwords.add(name)
+
     def delete_records(self, gone: Callable[[Key], bool]) -> None:
         """Delete the records whose keys match a predicate."""
         for key in list(filter(gone, self.goal.records)):
@@ -188,12 +196,15 @@ class _EditApplier:
         )
 
     def add_user(self) -> None:
-        key = Key(RecordKind.USER, self.user)
-        if key in self.goal.records:
-            raise self.build_error(f"User {quote_name(self.user)} already exists.", "user")
-        self.goal.records[key] = {"tags": _normalize_tags(self.edit)}
-        if not self.edit.without_password:
-            self.goal.passwords.add(self.user)
+        self.create_user(self.user, _normalize_tags(self.edit), "user")
+
+    def copy_user(self) -> None:
+        source, name = self.require_existing_user(), self.edit.new_user or ""
+        # A protected copy couldn't be undone or retired over HTTP.
+        self.create_user(name, [tag for tag in self.goal.records[source]["tags"] if tag != _PROTECTED], "new_user")
+        for key, value in list(self.goal.records.items()):
+            if key.user == self.user and key != source:
+                self.goal.records[key._replace(user=name)] = value
 
     def set_user_tags(self) -> None:
         self.goal.records[self.require_unprotected_user()] = {"tags": _normalize_tags(self.edit)}

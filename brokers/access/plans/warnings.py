@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from brokers.access.plans.edits import Edit
 from brokers.access.plans.effects import Objects
 from brokers.access.plans.steps import PlannedChange, may_narrow
 from brokers.access.records import Key, RecordKind, Records, Value
@@ -188,6 +189,19 @@ def warn_about_new_names(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning
         is_new = step.key.kind in {RecordKind.USER, RecordKind.VHOST} and step.change.before is None
         if is_new and (says := warn_about_hidden_characters(step.key.kind, step.key.user or step.key.vhost)):
             yield PlanWarning("hidden_characters", Severity.WARNING, says)
+
+
+def warn_about_copies(edits: Iterable[Edit], after: Records) -> Iterator[PlanWarning]:
+    """Warn of the copied topic permissions that RabbitMQ expands with the user's name."""
+    copies = {edit.new_user: edit.user for edit in edits if edit.new_user}
+    for key, value in after.items():
+        is_copy = key.user in copies and key.kind is RecordKind.TOPIC_PERMISSIONS
+        if is_copy and any("{username}" in pattern for pattern in value.values()):
+            says = (
+                f"The topic permissions on {key.exchange} in {key.vhost} contain {{username}}, so {key.user} "
+                f"gets other routing keys than {copies[key.user]}."
+            )
+            yield PlanWarning("username_variable", Severity.WARNING, says)
 
 
 def _warn_about_zero_limits(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:

@@ -44,7 +44,8 @@ class EditGiven(StrictSchema):
     )
     description: Text | None = None
     default_queue_type: Text | None = None
-    without_password: bool | None = Field(None, description="For `add_user`: create the user without a password.")
+    without_password: bool | None = Field(None, description="Create the user without a password.")
+    new_user: Text | None = Field(None, description="For `copy_user`: the name of the copy.")
 
 
 class PlanGiven(StrictSchema):

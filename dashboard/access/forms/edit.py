@@ -24,6 +24,7 @@ _TABS: Final = {
     },
     "access_users": {
         "add_user": "Add user",
+        "copy_user": "Copy user",
         "set_user_tags": "Set tags",
         "change_password": "Change password",
         "set_user_limits": "Set user limits",
@@ -46,6 +47,11 @@ class AccessEditForm(Form):
     """
 
     user = Name("User", attrs={"list": "access-users"})
+    new_user = Name(
+        "New user",
+        "Gets the same tags, permissions and limits. To rotate a password, move the clients to the new user, then "
+        "delete the old one.",
+    )
     vhost = Name("Vhost", attrs={"list": "access-vhosts"})
     exchange = Name("Exchange", "Enter the name of a topic exchange.", example="amq.topic")
     only = Choice("Permissions to change")
@@ -80,7 +86,7 @@ class AccessEditForm(Form):
         self.keys = {name: entered.get(name, "") for name in names if name in _KEYS}
         self.value_names = [name for name in names if name not in _KEYS]
         # Whether the value fields are prefilled with the broker's current values for the keys.
-        self.loads = bool(self.value_names) and not operation.startswith("add_")
+        self.loads = operation.startswith("set_")
         values = self._get_current_values(self.keys) | dict(entered)
         if posted and self.can_load_current_values and entered.get("of") != self.encoded_object_id:
             # The form was submitted before the values for these keys were loaded, so fill in blank and unchanged fields

@@ -147,3 +147,29 @@ def test_a_protected_vhost_is_refused_before_anything_changes() -> None:
 
 def test_administrator_tag_does_not_resolve_full_permissions() -> None:
     assert build_draft({"operation": "set_user_tags", "user": "app", "tags": ["administrator"]}).preview.solved == ()
+
+
+def test_copy_has_everything_of_its_source_except_protection() -> None:
+    found = state()
+    own = {
+        Key(RecordKind.USER, "app"): {"tags": ["management", "protected"]},
+        Key(RecordKind.USER_LIMITS, "app"): {"max-channels": 5},
+        Key(RecordKind.TOPIC_PERMISSIONS, "app", "a", "amq.topic"): {"write": "^{username}", "read": ""},
+    }
+    edits = parse_edits([{"operation": "copy_user", "user": "app", "new_user": "app-2"}])
+    draft = build_plan_draft(replace(found, records=found.records | own), edits, "watch", lambda _: {})
+
+    expected = {key: value for key, value in (found.records | own).items() if key.user == "app"}
+    expected[Key(RecordKind.USER, "app")] = {"tags": ["management"]}
+    assert {step.key._replace(user="app"): step.change.after for step in draft.steps} == expected
+    assert [step.key for step in draft.steps if step.password] == [Key(RecordKind.USER, "app-2")]
+    assert "username_variable" in [warning.code for warning in draft.preview.warnings]
+
+
+def test_copy_needs_an_existing_source_and_a_free_name() -> None:
+    copy = {"operation": "copy_user", "user": "app", "new_user": "app-2"}
+    assert not any(step.password for step in build_draft({**copy, "without_password": True}).steps)
+    for wrong, field in (({"user": "nobody"}, "user"), ({"new_user": "acting"}, "new_user")):
+        with pytest.raises(EditError) as raised:
+            build_draft(copy | wrong)
+        assert raised.value.field == field

@@ -24,6 +24,7 @@ from tests.support.warren.pages import read_html
 
 ENTERED = {
     "user": "billing",
+    "new_user": "billing-2",
     "vhost": "/",
     "exchange": "amq.topic",
     "configure": "",
@@ -76,6 +77,8 @@ def test_form_accepts_one_vhost_per_line() -> None:
         ([{"operation": "add_user", "user": "a", "password": "b"}], "password: Unknown field."),
         ([{"operation": "add_user", "user": "a\0"}], "can't store"),
         ([{"operation": "add_user", "user": "a", "tags": ["b,c"]}], "not a valid tag"),
+        ([{"operation": "copy_user", "user": "a"}], "needs `new_user`"),
+        ([{"operation": "copy_user", "user": "a", "new_user": ""}], "The new user name is empty"),
         ([{"operation": "delete_user", "user": "a", "tags": []}], "does not accept `tags`"),
         ([{"operation": "set_permissions", "user": "a", "vhost": "b"}], "needs `configure`, `write` or `read`"),
         ([{"operation": "set_user_limits", "user": "a", "limits": {"max-queues": 1}}], "no limit"),
