@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, replace
 from http import HTTPStatus
+from typing import Any
 
 import msgspec
 
@@ -15,6 +16,7 @@ from brokers.access.records import (
     VhostWithMetadata,
     build_records,
 )
+from brokers.rabbitmq.definitions.users import has_password
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import BrokerResponse, Client
 from brokers.rabbitmq.management.client import Management
@@ -76,6 +78,12 @@ def fetch_records(broker: Broker) -> Records:
         fetch_permission_rows(api),
         _fetch_resource(api, ["topic-permissions"], tuple[TopicRow, ...]),
     )
+
+
+def fetch_passwordless_users(api: Management) -> frozenset[str]:
+    """Fetch the users that are known to have no password. Requires the administrator tag. Raises BrokerError."""
+    users = _fetch_resource(api, ["users"], tuple[dict[str, Any], ...])
+    return frozenset(user["name"] for user in users if user.get("password_hash") is not None and not has_password(user))
 
 
 def fetch_permission_rows(api: Management) -> tuple[PermissionRow, ...]:

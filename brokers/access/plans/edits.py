@@ -82,7 +82,7 @@ class EditError(Exception):
         self.field = field
 
 
-def parse_edits(document: Any) -> tuple[Edit, ...]:
+def parse_edits(document: Any, max_edits: int = MOST_EDITS) -> tuple[Edit, ...]:
     """Parse edits from `{"edits": [{"operation": …}, …]}` or a bare list. Raises EditError."""
     listed = document.get("edits") if isinstance(document, Mapping) else document
     if isinstance(document, Mapping) and set(document) - {"edits"}:
@@ -90,9 +90,9 @@ def parse_edits(document: Any) -> tuple[Edit, ...]:
         raise EditError(f"A plan has no field {quote_name(str(strange))}, only `edits`.")
     if not isinstance(listed, Sequence) or isinstance(listed, str) or not listed:
         raise EditError('A plan is a JSON object with a list of edits: {"edits": [{"operation": "add_user", …}]}.')
-    if len(listed) > MOST_EDITS:
+    if len(listed) > max_edits:
         raise EditError(
-            f"A plan can have at most {MOST_EDITS:,} edits. Use `vhost_pattern` to cover many vhosts with one edit."
+            f"A plan can have at most {max_edits:,} edits. Use `vhost_pattern` to cover many vhosts with one edit."
         )
     edits = tuple(_parse_edit(fields, number) for number, fields in enumerate(listed, 1))
     if sum(edit.operation in _WITH_PASSWORD and not edit.without_password for edit in edits) > MOST_PASSWORDS:

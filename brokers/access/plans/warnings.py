@@ -16,6 +16,8 @@ from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.permissions.findings import format_name_list
 from brokers.rabbitmq.permissions.model import AccessIndex
 
+# The code of the warning that pruning affects a connected user whom the file doesn't mention.
+UNLISTED_CONNECTED: Final = "unlisted_connected"
 _ADMINISTRATOR: Final = "administrator"
 # Tags that allow monitoring the whole broker.
 _WATCHING: Final = frozenset({"monitoring", _ADMINISTRATOR})

@@ -15,7 +15,7 @@ from brokers.access.plans.connection_check import CloseResult
 from brokers.access.plans.connections import AffectedConnection, fetch_affected_connections
 from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
-from brokers.access.plans.warnings import list_new_administrators, locks_out
+from brokers.access.plans.warnings import UNLISTED_CONNECTED, list_new_administrators, locks_out
 from brokers.access.records import Key, RecordKind
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
@@ -40,7 +40,9 @@ def get_name_required_to_confirm(plan: Plan) -> str:
     deleted = [step.key.user or step.key.vhost for step in map(load_planned_change, _list_deletion_steps(plan)[:2])]
     if len(deleted) == 1:
         return deleted[0]
-    return plan.broker.name if deleted or locks_out(load_plan_preview(plan).warnings) else ""
+    warnings = load_plan_preview(plan).warnings
+    prunes_connected = any(warning.code == UNLISTED_CONNECTED for warning in warnings)
+    return plan.broker.name if deleted or locks_out(warnings) or prunes_connected else ""
 
 
 def fetch_connections_to_close(plan: Plan, *, closes_all: bool) -> list[AffectedConnection]:

@@ -67,14 +67,14 @@ def plan_edits(actor: Actor, broker: Broker, edits: tuple[Edit, ...]) -> Plan:
     ActionRefusedError if the broker doesn't respond.
     """
     require_role(actor.rights, Role.ADMINISTRATOR, broker)
-    with _convert_broker_and_plan_errors():
+    with convert_broker_and_plan_errors():
         return create_access_plan(broker, edits, actor.who)
 
 
 def preview_message_loss(actor: Actor, plan: Plan, *, close_connections: bool = False) -> Preview:
     """Count the messages that applying a plan would delete. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
-    with _convert_broker_and_plan_errors():
+    with convert_broker_and_plan_errors():
         closing = fetch_connections_to_close(plan, closes_all=close_connections)
         return preview_plan(plan, closing, patient=close_connections)
 
@@ -115,7 +115,7 @@ def apply_plan(
             subject=f"plan {plan.pk}",
             intent=summarize_plan_for_audit_log(plan),
         ) as done:
-            with _convert_broker_and_plan_errors():
+            with convert_broker_and_plan_errors():
                 allowance = Allowance(unlimited=True)
                 closing = fetch_connections_to_close(plan, closes_all=close_connections)
                 if consent.requires_message_count or close_connections:
@@ -167,12 +167,12 @@ def create_undo_plan(actor: Actor, plan: Plan, only: Key | None = None) -> Plan:
     ActionRefusedError.
     """
     require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
-    with _convert_broker_and_plan_errors():
+    with convert_broker_and_plan_errors():
         return plan_undo(plan, actor.who, only)
 
 
 @contextmanager
-def _convert_broker_and_plan_errors() -> Iterator[None]:
+def convert_broker_and_plan_errors() -> Iterator[None]:
     """Re-raise BrokerError and PlanError as ActionRefusedError."""
     try:
         yield

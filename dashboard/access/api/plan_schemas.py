@@ -9,10 +9,11 @@ from brokers.access.models import Plan, PlanState
 from brokers.access.plans.connection_check import ConnectionCheck, load_connection_check
 from brokers.access.plans.edits import OPERATIONS
 from brokers.access.plans.plan_runner import get_plan_state
-from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview
+from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview, load_planned_change
 from dashboard.access.actions.confirmation import get_name_required_to_confirm
 from dashboard.access.queries.edits.refusal_watch import check_refusal_watch
 from dashboard.common.confirmations.api import Confirmable
+from dashboard.common.permission_changes import describe_change
 from dashboard.core.api.quantities import Count
 from dashboard.core.api.schemas import Moment, StrictSchema, Text, format_timestamp
 
@@ -77,6 +78,7 @@ class ChangeItem(Schema):
     before: dict[str, Any] | None
     after: dict[str, Any] | None
     new_password: bool
+    description: str = Field(description="The change as one line of text.")
     outcome: StepOutcome = Field(description="Null if the change has not been attempted.")
     sentence: str = Field(description="The error message, if the change failed.")
 
@@ -199,6 +201,7 @@ def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None, *, membe
                 before=row.before,
                 after=row.after,
                 new_password=row.password,
+                description=str(describe_change(load_planned_change(row).change, password=row.password)),
                 outcome=cast("StepOutcome", row.outcome or None),
                 sentence=row.detail,
             )

@@ -8,11 +8,11 @@ from django.views.decorators.csrf import csrf_exempt
 from ninja import NinjaAPI
 from ninja.router import Router
 
+from dashboard.access.api import access_file, usage
 from dashboard.access.api import checks as access_checks
 from dashboard.access.api import plans as access
 from dashboard.access.api import reviews as access_reviews
 from dashboard.access.api import trials as access_trials
-from dashboard.access.api import usage
 from dashboard.accounts.api import members, sessions, sso, tokens
 from dashboard.accounts.api.auth import Person
 from dashboard.accounts.api.broker_names import allow_broker_name_in_url
@@ -90,6 +90,7 @@ def build_api() -> NinjaAPI:
         audit.router,
         sessions.router,
         access.router,
+        access_file.router,
         access_checks.router,
         usage.router,
         access_reviews.router,

@@ -1,0 +1,1 @@
+"""Keeps a broker's users, permissions and limits in a file, for version control."""
