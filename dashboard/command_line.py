@@ -13,6 +13,7 @@ from django.core.management import CommandError
 from dashboard.core.config import environment as env
 from dashboard.core.config.data_folder import describe_missing_database, is_offline_check
 from dashboard.install.command_help import format_command_overview, get_version_string
+from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 from dashboard.integrations.cli.main import get_error_status, run_command_if_remote
 from dashboard.management.base import WarrenCommand
 from dashboard.management.descriptions import DESCRIPTIONS
@@ -48,7 +49,7 @@ def main() -> None:
         missing = f"Can't read {error.filename}: permission denied. Run this command as the user that runs Warren."
     if missing:
         # Exit before the settings create a data folder and a key.
-        _exit_with_error(arguments[0], missing)
+        _exit_with_error(arguments[0], f"{missing}\n{CONNECTION_HELP}" if arguments[0] in PARSERS else missing)
     try:
         CommandRunner().execute()
     except ImproperlyConfigured as error:

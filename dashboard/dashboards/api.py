@@ -52,7 +52,7 @@ class DashboardFileChanges(Schema):
 )
 def export_dashboard_file(request: HttpRequest, query: Query[DashboardExportQuery]) -> HttpResponse:
     """Return the shared dashboards as a YAML file, with only the series that you can see."""
-    text = dump_all_dashboards(Viewer(get_api_rights(request)), shared=not query.private)
+    text = dump_all_dashboards(Viewer(get_api_rights(request)), shared=_is_shared(request, query))
     return HttpResponse(text, content_type="text/yaml; charset=utf-8")
 
 
@@ -72,7 +72,14 @@ def apply_dashboard_file(request: HttpRequest, query: Query[DashboardFileQuery])
     # A token with the viewer role is read-only, even for its user's private dashboards.
     if not Viewer(actor.rights).may_share:
         raise ProblemError(403, "Applying dashboards through the API requires the operator role.")
+    shared = _is_shared(request, query)
     documents = parse_file_body(request, read_dashboards)
     return summarize_difference(
-        apply_dashboards(actor, documents, shared=not query.private, prune=query.prune, dry_run=query.dry_run)
+        apply_dashboards(actor, documents, shared=shared, prune=query.prune, dry_run=query.dry_run)
     )
+
+
+def _is_shared(request: HttpRequest, query: DashboardExportQuery | DashboardFileQuery) -> bool:
+    if query.private and get_api_rights(request).user_id is None:
+        raise ProblemError(403, "Private dashboards belong to a member. Use --private with --url and their API token.")
+    return not query.private

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError, CommandParser
+from django.core.management.base import BaseCommand, CommandParser
 
 from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 from dashboard.integrations.cli.output import escape_multiline_text
@@ -33,13 +33,3 @@ class WarrenCommand(BaseCommand):
     def write_note_to_stderr(self, detail: str) -> None:
         """Write a message to stderr without Django's error color."""
         self.stderr.write(escape_multiline_text(detail), str)
-
-
-class RemoteCommand(WarrenCommand):
-    """A command that only works through the REST API, and is implemented in `dashboard.integrations.cli`.
-
-    This class only makes the command known to Django.
-    """
-
-    def handle(self, *_args: Any, **_options: Any) -> None:
-        raise CommandError("This command calls Warren's REST API. Run it from the command line with --url.")

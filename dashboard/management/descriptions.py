@@ -8,7 +8,7 @@ DESCRIPTIONS: Final = {
         "Back up users, brokers, history, rules, archived messages and the audit log to a file. Warren can keep "
         "running. Encryption keys are not included: store them separately (see docs/guides/deploy/backup.md)."
     ),
-    "brokers": "List the brokers that your API token can see.",
+    "brokers": "List the brokers that you can see.",
     "compact_database": (
         "Rewrite the database's files without the remains of erased messages. This blocks writes, so stop Warren first."
     ),

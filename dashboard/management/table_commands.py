@@ -1,60 +1,21 @@
-"""Helpers for commands that use the database: a base class, a clear error for missing tables, and lookups by name."""
+"""Helpers for commands that use the database: a clear error for missing tables, and lookups by name."""
 
-import argparse
-import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from contextlib import contextmanager
 from typing import Any
 
 from django.conf import settings
 from django.core.management.base import CommandError
 from django.db import OperationalError, ProgrammingError, connection
 
-from brokers.messages.errors import ContentUnavailableError
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import User
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.config.keys.required import WrongKeysError, verify_and_record_keys
 from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 from dashboard.install.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
-from dashboard.integrations.cli.main import get_error_status
-from dashboard.integrations.cli.output import CliError, discard_stdout
-from dashboard.management.base import WarrenCommand
 
 _MOST_NAMED = 20
-
-
-class LocalFlowCommand(WarrenCommand):
-    """A command that runs its flow from `dashboard.integrations.cli` with a transport that uses the local database."""
-
-    @property
-    def command_name(self) -> str:
-        return type(self).__module__.rpartition(".")[2]
-
-    def run_flow(self, options: argparse.Namespace) -> int:
-        """Run the flow, and return the exit status."""
-        raise NotImplementedError
-
-    def handle(self, *_args: Any, **options: Any) -> None:
-        error_status = get_error_status(self.command_name)
-        try:
-            with (
-                # Flows print to the standard streams, but `call_command` can pass others.
-                redirect_stdout(options.get("stdout") or sys.stdout),
-                redirect_stderr(options.get("stderr") or sys.stderr),
-                use_database(),
-            ):
-                status = self.run_flow(argparse.Namespace(**options))
-        except (ActionRefusedError, CliError, CommandError, ContentUnavailableError) as error:
-            raise CommandError(str(error), returncode=error_status) from error
-        except BrokenPipeError:
-            discard_stdout()  # the reader, such as `head`, has exited
-            status = error_status
-        except KeyboardInterrupt:
-            status = 130  # the shell's exit status for Ctrl-C
-        if status:
-            raise SystemExit(status)
 
 
 @contextmanager

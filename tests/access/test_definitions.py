@@ -8,6 +8,7 @@ from django.core.management import call_command
 from brokers.access.definitions import fetch_users_and_permissions
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail
+from dashboard.access.queries import visible_permissions
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
 from tests.support.simulated.cluster import simulated_cluster
 
@@ -27,7 +28,7 @@ def test_internal_exchanges_missing_from_definitions_are_included() -> None:
 
 @pytest.mark.django_db
 def test_command_cannot_determine_access_for_oauth_users(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dashboard.management.commands.access.list_external_auth_backends", lambda _: ("OAuth 2",))
+    monkeypatch.setattr(visible_permissions, "list_external_auth_backends", lambda _: ("OAuth 2",))
     with simulated_cluster() as cluster:
         cluster.refuses["/api/definitions"] = (200, {"vhosts": [{"name": "/"}]})
         broker = make_broker(management_url=cluster.url())

@@ -27,7 +27,7 @@ from dashboard.access.actions.confirmation import (
     refuse_if_message_loss_exceeds_limit,
 )
 from dashboard.access.queries import permission_cache
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, ActionSource, Actor, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.common.confirmations.allowance import Allowance
@@ -90,14 +90,13 @@ def apply_plan(
     plan: Plan,
     consent: Consent,
     *,
-    in_background: bool = True,
     password: str = "",
     close_connections: bool = False,
 ) -> AppliedPlan:
     """Apply planned changes to a broker's users and permissions, or resume a plan that stopped partway.
 
-    A plan with many steps continues in a background job, unless `in_background` is False. Pass `password` to choose the
-    new password instead of generating one. This is allowed only if the plan sets exactly one user's password.
+    A plan with many steps continues in a background job, except for a local command, which may have no worker. Pass
+    `password` to choose the new password instead of generating one, if the plan sets exactly one user's password.
     Afterward, the revoked connections are closed. With `close_connections`, so are all others that the changes affect.
 
     Raises RefusedError (403) and ConfirmationRequiredError. Raises ActionRefusedError if the plan is out of date or the
@@ -125,7 +124,7 @@ def apply_plan(
                     done.add_details(close_connections=True)
                 lease = plan_runner.claim_plan(plan, actor.who)
             calls = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE)
-            long = in_background and calls.count() + len(closing) > AT_ONCE
+            long = actor.via is not ActionSource.COMMAND and calls.count() + len(closing) > AT_ONCE
             try:
                 # Passwords can be shown only in this response, so password steps never run in a job.
                 result = plan_runner.run_plan(

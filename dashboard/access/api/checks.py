@@ -1,6 +1,7 @@
 """API endpoints that check what RabbitMQ users are allowed to do, and list problems with their permissions."""
 
 from html import unescape
+from threading import TIMEOUT_MAX
 from typing import Any, Literal, cast
 
 from django.http import HttpRequest
@@ -18,7 +19,7 @@ from dashboard.access.queries.visible_permissions import (
     VisibleAccess,
     load_visible_permissions,
 )
-from dashboard.accounts.api.auth import get_api_rights
+from dashboard.accounts.api.auth import CommandRequest, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
@@ -218,7 +219,8 @@ def list_access_findings(request: HttpRequest, broker_id: int, query: Query[Find
     vhosts.
     """
     access = _load_permissions_visible_to_user(request, broker_id)
-    every = wait_for_all_findings(access, _LONGEST_S)
+    # A local command can't try again: the work ends with its process.
+    every = wait_for_all_findings(access, TIMEOUT_MAX if isinstance(request, CommandRequest) else _LONGEST_S)
     if every is None:
         raise ProblemError(503, "The findings for this broker are still being computed. Try again in a minute.")
     unaccepted, _ = split_open_and_accepted_findings(access.broker, every)

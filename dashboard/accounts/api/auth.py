@@ -1,15 +1,23 @@
-"""Authenticates API requests by bearer token or browser session."""
+"""Authenticates API requests by bearer token or browser session, and recognizes those of a local command."""
 
+from django.core.handlers.wsgi import WSGIRequest
 from django.http import HttpRequest
 from ninja.utils import check_csrf
 
 from dashboard.accounts import tokens
-from dashboard.accounts.audit import ActionSource, Actor, get_request_actor
+from dashboard.accounts.audit import ActionSource, Actor, get_command_line_actor, get_request_actor
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.core.api.errors import ProblemError
 
 _SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
+
+
+class CommandRequest(WSGIRequest):
+    """An API request that a local command makes inside its own process. It has all permissions.
+
+    The identity is the request's class, which no server creates, so nothing that a client sends can claim it.
+    """
 
 
 # The class name is the name of the OpenAPI security scheme.
@@ -29,11 +37,13 @@ class Person:
         ),
     }
 
-    def __call__(self, request: HttpRequest) -> User | None:
-        """Return the authenticated user, or None for an anonymous request.
+    def __call__(self, request: HttpRequest) -> User | Actor | None:
+        """Return the authenticated user or local command, or None for an anonymous request.
 
         Raises ProblemError if the token is invalid, the user's password is temporary or the CSRF check fails.
         """
+        if isinstance(request, CommandRequest):
+            return get_command_line_actor()
         header = request.headers.get("Authorization")
         if header is not None:
             user = _authenticate_token(header)
@@ -53,11 +63,15 @@ class Person:
 
 def get_api_rights(request: HttpRequest) -> Rights:
     """Return the permissions of the request's user."""
+    if isinstance(request, CommandRequest):
+        return get_command_line_actor().rights
     return get_request_rights(request)
 
 
 def get_api_actor(request: HttpRequest) -> Actor:
     """Return the request's user as the actor for an audited action."""
+    if isinstance(request, CommandRequest):
+        return get_command_line_actor()
     return get_request_actor(request, ActionSource.API)
 
 

@@ -15,7 +15,8 @@ from django.core.handlers.asgi import ASGIRequest
 from django.http import HttpRequest, StreamingHttpResponse
 
 from brokers.core import clock
-from dashboard.accounts.api.auth import Person
+from dashboard.accounts.api.auth import CommandRequest, Person, get_api_rights
+from dashboard.accounts.models import User
 from dashboard.accounts.rights import NOBODY, Rights, get_rights_epoch, load_rights
 from dashboard.accounts.sessions import get_session_user
 from dashboard.core.api.errors import ProblemError
@@ -112,12 +113,14 @@ def _close(pieces: Iterator[bytes]) -> None:
 
 def reload_rights(request: HttpRequest) -> Rights:
     """Return the permissions that the request's token or session grants now."""
+    if isinstance(request, CommandRequest):
+        return get_api_rights(request)
     try:
         has_token = "Authorization" in request.headers
         user = Person()(request) if has_token else get_session_user(request.session.session_key)
     except ProblemError:
         return NOBODY
-    return NOBODY if user is None else load_rights(user)
+    return load_rights(user) if isinstance(user, User) else NOBODY
 
 
 def _register_active_download(user_id: int) -> Callable[[], None]:

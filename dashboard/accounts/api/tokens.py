@@ -10,6 +10,7 @@ from pydantic import Field
 
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.models import ApiToken, User
+from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
 
 router = Router(tags=["tokens"])
@@ -42,7 +43,8 @@ def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
     omitted. To create or revoke a token, use your account page.
     """
     user = request.user
-    assert isinstance(user, User)  # noqa: S101 - the API lets nobody else through
+    if not isinstance(user, User):
+        raise ProblemError(403, "A local command has no tokens of its own. Use `warren token list`.")
     only_broker_id = get_api_rights(request).only_broker_id
     owned = ApiToken.objects.filter(user=user).order_by("-pk")
     rows = list(owned if only_broker_id is None else owned.filter(Q(broker_id=only_broker_id) | Q(broker=None)))

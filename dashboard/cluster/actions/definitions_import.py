@@ -1,7 +1,7 @@
 """Previews and runs imports of definitions files. Large imports run in a background job."""
 
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Final
@@ -123,13 +123,11 @@ def start_import(
     vhost: str,
     differences: Sequence[Difference],
     consent: Consent,
-    *,
-    on_progress: Callable[[int, int], None] | None = None,
 ) -> ImportResult | Job:
     """Import the selected definition changes as one audited action that can be undone.
 
-    For a large import, this starts a background job and returns it. If you pass an `on_progress(sent, total)` callback,
-    the import always runs synchronously.
+    For a large import, this starts a background job and returns it. A local command may have no worker, so its
+    import always runs synchronously.
 
     Raises RefusedError (403), ConfirmationRequiredError and ActionRefusedError.
     """
@@ -140,7 +138,7 @@ def start_import(
         preview = _build_preview(actor, counter, vhost, differences)
         allowance = require_confirmation(actor, preview, consent)
         with _audit_import(actor, broker, vhost, differences, allowance) as entry:
-            if len(differences) > MAX_INLINE and on_progress is None:
+            if len(differences) > MAX_INLINE and actor.via is not ActionSource.COMMAND:
                 with transaction.atomic():
                     job = _enqueue_import_job(
                         actor, broker, vhost, differences, allowance, entry.entry_id, preview.warning
@@ -154,8 +152,7 @@ def start_import(
                 runner, vhost, differences, sees_whole=actor.rights.can_see_whole_broker(broker.pk)
             )
             while importer.send_next_batch():
-                if on_progress is not None:
-                    on_progress(importer.sent_object_count, len(differences))
+                pass
             result = importer.verify_import_and_build_result(actor)
             entry.detail = result.message
     return result

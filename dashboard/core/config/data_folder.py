@@ -15,6 +15,15 @@ DATABASE = "warren.sqlite3"
 # These commands need an existing database, and must not create an empty one.
 _NEED_DATABASE = frozenset(
     {
+        "brokers",
+        "queues",
+        "problems",
+        "search",
+        "readiness",
+        "restart_check",
+        "dashboards",
+        "route",
+        "load",
         "token",
         "user",
         "first_admin",

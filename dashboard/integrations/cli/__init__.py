@@ -1,8 +1,7 @@
-"""The commands that can control a remote Warren server through its REST API.
+"""The commands that call Warren's REST API.
 
-A command that also runs locally has one flow here, which prints the output and returns the exit status. The flow gets
-its data from a transport. The remote transport is in the same module, and the local one is in the management command
-(see `dashboard.management.table_commands.LocalFlowCommand`).
+Each has a module with a function `run(client, options)`, which prints the output and returns the exit status. The
+client sends its requests to a server, or handles them in this process, so a command is the same in both places.
 
-This package can be imported without Django's settings.
+Except for `in_process`, this package can be imported without Django's settings.
 """

@@ -1,4 +1,4 @@
-"""The flow of `warren access`, and its remote transport. Results go to stdout, and notes to stderr."""
+"""Implements the `warren access` command. Results go to stdout, and notes to stderr."""
 
 import io
 import json
@@ -6,7 +6,7 @@ import sys
 from argparse import Namespace
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import islice
+from itertools import batched
 from typing import Any, Final, Protocol, cast
 
 from brokers.core.text_encoding import FileError, parse_json, read_json, split_lines
@@ -75,8 +75,8 @@ class QuestionReader:
             raise CliError(str(error)) from error
 
 
-class AccessTransport(Protocol):
-    """Checks and edits the permissions that the command's options select. Results have the REST API's field names."""
+class PermissionSource(Protocol):
+    """The permissions of a broker, or of a file that is checked offline. Results have the REST API's field names."""
 
     def check_permissions(self, questions: Iterable[Json]) -> Iterator[tuple[Json, Json]]:
         """Yield each question with its answer, without reading all questions first."""
@@ -84,41 +84,43 @@ class AccessTransport(Protocol):
     def list_findings(self) -> list[Json]:
         """Return the findings that have not been accepted as risks."""
 
-    def create_plan(self, document: object) -> Json:
-        """Plan the edits in a plan file, without changing the broker."""
 
-    def preview_plan(self, plan: Json) -> Json:
-        """Return the `summary`, `losses` and `notes` that describe what the plan would delete or close."""
+@dataclass(frozen=True, slots=True)
+class _BrokerPermissions:
+    client: Client
+    path: str
 
-    def apply_plan(self, plan: Json) -> Iterator[Json]:
-        """Apply the plan, and yield its current state until it ends. Only the first result has the new passwords.
+    def check_permissions(self, questions: Iterable[Json]) -> Iterator[tuple[Json, Json]]:
+        for batch in batched(questions, _BATCH_SIZE, strict=False):
+            answers = self.client.post(f"{self.path}/ask", {"questions": batch})["answers"]
+            yield from zip(batch, answers, strict=True)
 
-        The plan file itself counts as the confirmation.
-        """
+    def list_findings(self) -> list[Json]:
+        return self.client.get_all_pages(f"{self.path}/findings")
 
 
 def run(client: Client, options: Namespace) -> int:
     if options.broker is None:
         raise CliError("--definitions checks a file on this machine. Remove --url, --token and --ca-file.")
     path = f"/brokers/{client.find_broker_id(options.broker)}/access"
-    return run_access(_RemoteTransport(client, path, options), options)
+    if options.verb == "apply":
+        return _apply_edits(client, path, options)
+    return run_check(_BrokerPermissions(client, path), options)
 
 
-def run_access(transport: AccessTransport, options: Namespace) -> int:
-    """Run a subcommand, and return its exit status."""
-    subcommands = {"may": _check_operation, "ask": _check_stdin, "findings": _print_findings, "apply": _apply_edits}
-    return subcommands[options.verb](transport, options)
+def run_check(source: PermissionSource, options: Namespace) -> int:
+    return {"may": _check_operation, "ask": _check_stdin, "findings": _print_findings}[options.verb](source, options)
 
 
-def _check_operation(transport: AccessTransport, options: Namespace) -> int:
-    [(question, answer)] = transport.check_permissions([read_question(vars(options))])
+def _check_operation(source: PermissionSource, options: Namespace) -> int:
+    [(question, answer)] = source.check_permissions([read_question(vars(options))])
     _print_decision(question, answer)
     return _DECISION_STATUS[answer["allowed"]]
 
 
-def _check_stdin(transport: AccessTransport, _options: Namespace) -> int:
+def _check_stdin(source: PermissionSource, _options: Namespace) -> int:
     questions = QuestionReader()
-    for question, answer in transport.check_permissions(questions):
+    for question, answer in source.check_permissions(questions):
         _print_decision(question, answer)
     return get_error_status("access") if questions.has_errors else 0
 
@@ -128,8 +130,8 @@ def _print_decision(question: Json, answer: Json) -> None:
     print_line(json.dumps(decision, ensure_ascii=False))
 
 
-def _print_findings(transport: AccessTransport, options: Namespace) -> int:
-    findings = transport.list_findings()
+def _print_findings(source: PermissionSource, options: Namespace) -> int:
+    findings = source.list_findings()
     for finding in findings:
         print_line(_encode_finding(finding) if options.json else _describe_finding(finding))
     if not findings:
@@ -150,15 +152,20 @@ def _describe_finding(finding: Json) -> str:
     return f"{finding['severity'].capitalize()}: {finding['says']}"
 
 
-def _apply_edits(transport: AccessTransport, options: Namespace) -> int:
-    plan = transport.create_plan(read_plan_file(options.plan))
+def _apply_edits(client: Client, path: str, options: Namespace) -> int:
+    document = read_plan_file(options.plan)
+    plan = client.post(f"{path}/plans", document if isinstance(document, dict) else {"edits": document})
+    plan_path = f"{path}/plans/{plan['id']}"
     for warning in plan["warnings"]:
         print_to_stderr(_describe_finding(warning))
-    _print_preview(transport.preview_plan(plan))
+    body = {"close_connections": options.close_connections}
+    _print_preview(client.post(f"{plan_path}/apply", body | {"dry_run": True})["preview"])
     if options.dry_run:
         print_json(plan)
         return 0
-    plan = _apply_and_print_plan(transport, plan)
+    # The file itself counts as the confirmation.
+    body |= {"confirm": plan["confirm"] or "", "expected_messages": options.expected_messages}
+    plan = _wait_for_plan_and_print_it(client, plan_path, client.post(f"{plan_path}/apply", body))
     check = plan["connection_check"]
     may_keep_access = check and (check["error"] or (options.close_connections and check["still_open"] != []))
     return int(plan["state"] != "applied" or bool(may_keep_access))
@@ -171,50 +178,14 @@ def _print_preview(preview: Json) -> None:
         print_to_stderr(preview["summary"])
 
 
-def _apply_and_print_plan(transport: AccessTransport, plan: Json) -> Json:
-    updates = transport.apply_plan(plan)
-    plan = next(updates)
+def _wait_for_plan_and_print_it(client: Client, plan_path: str, plan: Json) -> Json:
     passwords = plan["passwords"]
+    updates = client.poll_job_status(plan_path)
     try:
-        for update in updates:
-            plan = update
+        while plan["state"] == "applying":
+            plan = next(updates)
     finally:
         # Warren returns new passwords only once, so print them even if waiting fails.
         print_json(plan | {"passwords": passwords})
     print_to_stderr(plan["sentence"])
     return plan
-
-
-@dataclass(frozen=True, slots=True)
-class _RemoteTransport:
-    client: Client
-    path: str
-    options: Namespace
-
-    def check_permissions(self, questions: Iterable[Json]) -> Iterator[tuple[Json, Json]]:
-        remaining = iter(questions)
-        while batch := list(islice(remaining, _BATCH_SIZE)):
-            answers = self.client.post(f"{self.path}/ask", {"questions": batch})["answers"]
-            yield from zip(batch, answers, strict=True)
-
-    def list_findings(self) -> list[Json]:
-        return self.client.get_all_pages(f"{self.path}/findings")
-
-    def create_plan(self, document: object) -> Json:
-        return self.client.post(f"{self.path}/plans", document if isinstance(document, dict) else {"edits": document})
-
-    def preview_plan(self, plan: Json) -> Json:
-        preview: Json = self._post_apply(plan, dry_run=True)["preview"]
-        return preview
-
-    def apply_plan(self, plan: Json) -> Iterator[Json]:
-        plan = self._post_apply(plan, confirm=plan["confirm"] or "", expected_messages=self.options.expected_messages)
-        yield plan
-        updates = self.client.poll_job_status(f"{self.path}/plans/{plan['id']}")
-        while plan["state"] == "applying":
-            plan = next(updates)
-            yield plan
-
-    def _post_apply(self, plan: Json, **body: object) -> Json:
-        body["close_connections"] = self.options.close_connections
-        return self.client.post(f"{self.path}/plans/{plan['id']}/apply", body)

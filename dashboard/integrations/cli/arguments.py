@@ -1,4 +1,4 @@
-"""Defines the command-line arguments that the remote and local versions of a command share."""
+"""Defines the command-line arguments of the commands that call the API."""
 
 from argparse import ArgumentParser, BooleanOptionalAction
 from collections.abc import Callable

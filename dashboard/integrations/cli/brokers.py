@@ -2,7 +2,7 @@
 
 from argparse import Namespace
 
-from dashboard.integrations.cli.client import Client
+from dashboard.integrations.cli.client import NO_BROKERS, Client
 from dashboard.integrations.cli.output import print_json, print_table, print_to_stderr
 from dashboard.integrations.cli.values import UNKNOWN, format_metric
 
@@ -11,7 +11,7 @@ def run(client: Client, options: Namespace) -> int:
     if options.json:
         print_json(client.brokers)
     elif not client.brokers:
-        print_to_stderr("This token has no access to any broker.")
+        print_to_stderr(NO_BROKERS)
     else:
         rows = [
             (

@@ -1,4 +1,4 @@
-"""A client for a remote Warren's REST API."""
+"""The client for Warren's REST API, and its remote transport."""
 
 import itertools
 import json
@@ -23,6 +23,7 @@ _POLL_S: Final = 0.5
 _OUTAGE_S: Final = 60.0
 _MAX_NAMES: Final = 20
 _UNAVAILABLE: Final = frozenset({502, 503, 504})
+NO_BROKERS: Final = "No brokers have been added, or you have no access to any."
 _OUTCOME_UNKNOWN: Final = " The request may have been carried out. Check Warren's audit log before you try again."
 
 
@@ -39,21 +40,15 @@ class ApiError(CliError):
 
 
 class Client:
-    """A client for Warren's REST API that authenticates with an API token.
+    """Calls the REST API at `api_url`, through the session's transport. `url` is the root of Warren's pages.
 
     Paths are relative to `/api/v1`. A failed request raises CliError.
     """
 
-    def __init__(self, url: str, token: str, ca_file: str = "") -> None:
-        self.url = _normalize_url(url)
-        if not token:
-            raise CliError("Set WARREN_TOKEN to an API token. You can create one on your account page in Warren.")
-        if not re.fullmatch(r"wrn_[!-~]+", token):
-            raise CliError("The token is not a Warren API token. API tokens start with wrn_.")
-        if ca_file and not Path(ca_file).is_file():
-            raise CliError(f"The CA certificate {ca_file} doesn't exist.")
-        self._token, self._ca_file = token, ca_file
-        self._session = requests.Session()
+    def __init__(self, url: str, api_url: str, session: requests.Session) -> None:
+        self.url = url
+        self.api_url = api_url
+        self._session = session
 
     def close(self) -> None:
         self._session.close()
@@ -113,7 +108,7 @@ class Client:
 
     @cached_property
     def brokers(self) -> list[Json]:
-        """The brokers that the token can see."""
+        """The brokers that the caller can see."""
         return self.get_all_pages("/brokers")
 
     @cached_property
@@ -126,7 +121,7 @@ class Client:
             if known == name:
                 return broker_id
         names = self.broker_names.values()
-        hint = f"Available brokers: {_list_names(names)}." if names else "This token has no access to any broker."
+        hint = f"Available brokers: {_list_names(names)}." if names else NO_BROKERS
         raise CliError(f"There is no broker named {name}. {hint}")
 
     def warn_if_vhost_is_unknown(self, vhost: str | None, broker_id: int | None) -> None:
@@ -156,14 +151,13 @@ class Client:
         try:
             response = self._session.request(
                 method,
-                f"{self.url}/api/v1{path}",
+                f"{self.api_url}{path}",
                 params=params,
                 data=body if is_file else None,
                 json=None if is_file else body,
                 headers={"Content-Type": "application/octet-stream"} if is_file else None,
-                # Passing `auth` keeps requests from replacing the token with a password from ~/.netrc.
-                auth=self._add_authorization_header,
-                verify=self._ca_file or True,
+                # Passed with each request, because REQUESTS_CA_BUNDLE would override the session's value.
+                verify=self._session.verify,
                 timeout=_TIMEOUT,
                 allow_redirects=False,
                 stream=stream,
@@ -173,10 +167,6 @@ class Client:
         if response.status_code >= HTTPStatus.MULTIPLE_CHOICES:
             raise self._build_api_error(response, method)
         return response
-
-    def _add_authorization_header(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
-        request.headers["Authorization"] = f"Bearer {self._token}"
-        return request
 
     def _decode_json_response(self, response: requests.Response) -> Json:
         try:
@@ -216,13 +206,36 @@ class Client:
             problem = self._decode_json_response(response)
             errors, detail = problem.get("errors") or {}, str(problem.get("detail", response.reason))
             lines = [f"{name}: {message}" for name, message in errors.items()]
-            return ApiError("\n".join(lines) if len(lines) > 1 else detail, status, errors)
+            # With one error, the detail can be that field's message, without the field's name.
+            needs_names = len(lines) > 1 or (detail in errors.values() and "body" not in errors)
+            return ApiError("\n".join(lines) if needs_names else detail, status, errors)
         if status in _UNAVAILABLE:
             unknown = "" if method == "GET" else _OUTCOME_UNKNOWN
             return ApiError(f"{self.url} is unavailable (status {status}).{unknown}", status)
         if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
             return ApiError(f"The file is too large for the proxy in front of {self.url}. Raise its limit.", status)
         return self._build_unexpected_response_error(response)
+
+
+def connect_to_server(url: str, token: str, ca_file: str = "") -> Client:
+    """Return a client for a remote Warren that authenticates with an API token."""
+    url = _normalize_url(url)
+    if not token:
+        raise CliError("Set WARREN_TOKEN to an API token. You can create one on your account page in Warren.")
+    if not re.fullmatch(r"wrn_[!-~]+", token):
+        raise CliError("The token is not a Warren API token. API tokens start with wrn_.")
+    if ca_file and not Path(ca_file).is_file():
+        raise CliError(f"The CA certificate {ca_file} doesn't exist.")
+
+    def authorize(request: requests.PreparedRequest) -> requests.PreparedRequest:
+        request.headers["Authorization"] = f"Bearer {token}"
+        return request
+
+    session = requests.Session()
+    # Setting `auth` keeps requests from replacing the token with a password from ~/.netrc.
+    session.auth = authorize
+    session.verify = ca_file or True
+    return Client(url, f"{url}/api/v1", session)
 
 
 def quote_path_segment(name: str) -> str:

@@ -1,10 +1,8 @@
-"""Formats the result of converting Prometheus rules, for the local and the remote `warren rules`."""
+"""Formats the result of converting Prometheus rules, for `warren rules`."""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
-
-NOT_SAVED: Final = "Nothing was saved. Review the converted rules, then run the command again with --yes."
+from typing import Any
 
 
 def describe_conversions(conversions: Sequence[Mapping[str, Any]]) -> Iterator[str]:

@@ -1,12 +1,11 @@
-"""The flow of `warren definitions`, and its remote transport."""
+"""Implements the `warren definitions` command."""
 
 import json
 from argparse import Namespace
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator
 from functools import partial
 from http import HTTPStatus
-from typing import Final, Protocol
+from typing import Final
 
 from brokers.core.units.plurals import format_message_count
 from brokers.rabbitmq.definitions.sections import SECTIONS
@@ -26,66 +25,49 @@ _MARKS: Final = {"conflict": "!", "new": "+", "changed": "~", "extra": "-"}
 _OPTIONS: Final = {"vhost": "--vhost", "from_vhost": "--from-vhost"}
 
 
-class DefinitionsTransport(Protocol):
-    """Reads and changes one broker's definitions. Results are in the REST API's format."""
-
-    def export_definitions(self, options: Namespace) -> Json: ...
-
-    def diff_file(self, options: Namespace) -> Json: ...
-
-    def import_file(self, options: Namespace, on_diff: Callable[[Json], None]) -> Json:
-        """Import the file, or do a dry run. Calls `on_diff` as soon as the differences are known."""
-
-
 def run(client: Client, options: Namespace) -> int:
-    transport = _RemoteTransport(client, f"/brokers/{client.find_broker_id(options.broker)}/definitions")
+    """Return 1 if the broker differs from the file afterward."""
+    path = f"/brokers/{client.find_broker_id(options.broker)}/definitions"
     try:
-        return run_definitions(transport, options)
+        return {"export": _export, "diff": _diff, "import": _import}[options.verb](client, path, options)
     except ApiError as error:
         for field in error.errors.keys() & _OPTIONS.keys():
-            raise CliError(f"{_OPTIONS[field]}: {error}") from error
+            raise CliError(f"{_OPTIONS[field]}: {error.errors[field]}") from error
         raise
 
 
-def run_definitions(transport: DefinitionsTransport, options: Namespace) -> int:
-    """Run a subcommand, and return 1 if the broker differs from the file afterward."""
-    return {"export": _export, "diff": _diff, "import": _import}[options.verb](transport, options)
-
-
-def build_confirmation_error(reason: str, preview: Json) -> CliError:
-    """Return the error for an import that would destroy more than the user confirmed."""
-    count = preview["messages"]
-    hint = "Confirm the import in the web UI." if count is None else f"To confirm, add --expected-messages {count}."
-    return CliError("\n".join([reason, *_describe_message_losses(preview), hint]))
-
-
-def print_import_progress(sent: int, total: int) -> None:
-    print_to_stderr(f"{sent:,} of {total:,} sent")
-
-
-def _export(transport: DefinitionsTransport, options: Namespace) -> int:
-    text = json.dumps(transport.export_definitions(options), indent=2, ensure_ascii=False, sort_keys=True)
+def write_definitions(name: str, definitions: Json) -> None:
+    text = json.dumps(definitions, indent=2, ensure_ascii=False, sort_keys=True)
     # The file has password hashes.
-    write_file(options.file, f"{escape_json_for_terminal(text)}\n", private=True)
+    write_file(name, f"{escape_json_for_terminal(text)}\n", private=True)
+
+
+def _export(client: Client, path: str, options: Namespace) -> int:
+    if options.backup:
+        raise CliError("--backup works only on Warren's machine. Download the backup under Cluster › Definitions.")
+    write_definitions(options.file, client.get(path, vhost=options.vhost))
     return 0
 
 
-def _diff(transport: DefinitionsTransport, options: Namespace) -> int:
-    diff = transport.diff_file(options)
+def _diff(client: Client, path: str, options: Namespace) -> int:
+    diff = client.post(f"{path}/diff", read_file(options.file), vhost=options.vhost, from_vhost=options.from_vhost)
     if options.ignore_extra:
         diff["drift"] = _has_differences(diff, "new", "changed", "conflict")
     (print_json if options.json else _print_diff)(diff)
     return int(diff["drift"])
 
 
-def _import(transport: DefinitionsTransport, options: Namespace) -> int:
+def _import(client: Client, path: str, options: Namespace) -> int:
     if options.expected_messages is not None and options.expected_messages < 0:
         raise CliError("--expected-messages must be 0 or more.")
-    response = transport.import_file(options, (lambda _diff: None) if options.json else _print_diff)
+    response = _send_import(client, path, options)
+    if response["result"] and response["result"]["state"] == "running":
+        response["result"] = _wait_for_import(client, f"{path}/imports/{response['result']['job']}")
     preview, result = response["preview"], response["result"]
     if options.json:
         print_json(response)
     else:
+        _print_diff(response["diff"])
         for line in (
             [*result["failures"], result["message"]]
             if result
@@ -95,39 +77,23 @@ def _import(transport: DefinitionsTransport, options: Namespace) -> int:
     return int(_has_differences(response["diff"], "conflict") or (result is not None and result["state"] != "done"))
 
 
-@dataclass(frozen=True, slots=True)
-class _RemoteTransport:
-    client: Client
-    path: str
-
-    def export_definitions(self, options: Namespace) -> Json:
-        if options.backup:
-            raise CliError("--backup works only on Warren's machine. Download the backup under Cluster › Definitions.")
-        return self.client.get(self.path, vhost=options.vhost)
-
-    def diff_file(self, options: Namespace) -> Json:
-        file = read_file(options.file)
-        return self.client.post(f"{self.path}/diff", file, vhost=options.vhost, from_vhost=options.from_vhost)
-
-    def import_file(self, options: Namespace, on_diff: Callable[[Json], None]) -> Json:
-        query = {name: getattr(options, name) for name in ("vhost", "from_vhost", "delete_extra", "expected_messages")}
-        send = partial(self.client.post, f"{self.path}/import", read_file(options.file), **query)
-        try:
-            response = send(dry_run=options.dry_run)
-        except ApiError as error:
-            if error.status != HTTPStatus.CONFLICT:
-                raise
-            preview = send(dry_run=True)["preview"]
-            is_confirmed = preview["messages"] is not None and preview["messages"] <= (options.expected_messages or 0)
-            if is_confirmed and not _is_required_message_count_missing(options):
-                raise
-            # The rest of the API's message explains how to confirm in the API.
-            reason = "".join(str(error).partition("Nothing was changed.")[:2])
-            raise build_confirmation_error(reason, preview) from error
-        if (result := response["result"]) and result["state"] == "running":
-            response["result"] = _wait_for_import(self.client, f"{self.path}/imports/{result['job']}")
-        on_diff(response["diff"])
-        return response
+def _send_import(client: Client, path: str, options: Namespace) -> Json:
+    query = {name: getattr(options, name) for name in ("vhost", "from_vhost", "delete_extra", "expected_messages")}
+    send = partial(client.post, f"{path}/import", read_file(options.file), **query)
+    try:
+        return send(dry_run=options.dry_run)
+    except ApiError as error:
+        if error.status != HTTPStatus.CONFLICT:
+            raise
+        preview = send(dry_run=True)["preview"]
+        count = preview["messages"]
+        is_confirmed = count is not None and count <= (options.expected_messages or 0)
+        if is_confirmed and not _is_required_message_count_missing(options):
+            raise
+        # The rest of the API's message explains how to confirm in the API.
+        reason = "".join(str(error).partition("Nothing was changed.")[:2])
+        hint = "Confirm the import in the web UI." if count is None else f"To confirm, add --expected-messages {count}."
+        raise CliError("\n".join([reason, *_describe_message_losses(preview), hint])) from error
 
 
 def _is_required_message_count_missing(options: Namespace) -> bool:
@@ -141,7 +107,7 @@ def _wait_for_import(client: Client, path: str) -> Json:
         while (status := next(statuses))["state"] == "running":
             if status["sent"] != sent:
                 sent = status["sent"]
-                print_import_progress(sent, status["total"])
+                print_to_stderr(f"{sent:,} of {status['total']:,} sent")
     except KeyboardInterrupt, CliError:
         print_to_stderr("The import continues in Warren. See its progress under Cluster › Definitions.")
         raise

@@ -1,22 +1,24 @@
-"""Runs a command against a remote Warren server, unless the command should run locally."""
+"""Parses and runs a command that calls the API, and decides whether it uses a remote Warren."""
 
 import argparse
 import io
 import os
 import sys
-from collections.abc import Sequence
+import traceback
+from collections.abc import Callable, Sequence
 from contextlib import closing
+from functools import partial
 from importlib import import_module
 from typing import Final
 
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management import CommandError
 
 from dashboard.core.config import environment as env
 from dashboard.core.config.data_folder import COMMAND, is_offline_check
 from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.integrations.cli.output import CliError, discard_stdout, print_to_stderr
 
-_ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "restart_check", "search"})
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
 _NEVER_REMOTE: Final = frozenset({"route", "load", "user", "token"})
 # Exit status 1 is a result of these commands.
@@ -42,27 +44,18 @@ def run_command_if_remote(arguments: Sequence[str]) -> int | None:
     has_variable = bool(os.environ.get("WARREN_URL") or os.environ.get("WARREN_URL_FILE"))
     if is_offline_check(rest) and not has_options:
         return None
-    if not (has_options or name in _ALWAYS_REMOTE or (has_variable and name in {*PARSERS, *_NEVER_REMOTE})):
+    if not (has_options or (has_variable and name in {*PARSERS, *_NEVER_REMOTE})):
         return None
-    try:
-        if name not in PARSERS:
-            remedy = "Remove --url and --token." if has_options else "Unset WARREN_URL to use the local database."
-            problem = f"“{name}” doesn't work with a remote Warren. {remedy}" if name else "Enter a command."
-            raise CliError(f"{problem} Remote commands: {', '.join(PARSERS)}.")
-        return _run_remote_command(name, rest[1:], connection)
-    except (CliError, ImproperlyConfigured) as error:
-        print_to_stderr(str(error))
-        return get_error_status(name)
-    except BrokenPipeError:
-        discard_stdout()  # the reader, such as `head`, has exited
-        return get_error_status(name)
-    except KeyboardInterrupt:
-        return 130
+    if name not in PARSERS:
+        remedy = "Remove --url and --token." if has_options else "Unset WARREN_URL to use the local database."
+        problem = f"“{name}” doesn't work with a remote Warren. {remedy}" if name else "Enter a command."
+        print_to_stderr(f"{problem} Remote commands: {', '.join(PARSERS)}.")
+        return 1
+    return run_command(name, rest[1:], partial(_run_remotely, name, connection))
 
 
-def _run_remote_command(name: str, arguments: Sequence[str], connection: argparse.Namespace) -> int:
-    from dashboard.integrations.cli.client import Client  # noqa: PLC0415 - local commands don't need requests
-
+def run_command(name: str, arguments: Sequence[str], run: Callable[[argparse.Namespace], int]) -> int:
+    """Parse a command's arguments, pass them to `run`, and print any error. Returns the exit status."""
     parser = argparse.ArgumentParser(prog=f"{COMMAND} {name}")
     PARSERS[name](parser)
     try:
@@ -72,16 +65,34 @@ def _run_remote_command(name: str, arguments: Sequence[str], connection: argpars
         raise SystemExit(max(2, get_error_status(name))) from None
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
+    try:
+        status = run(options)
+        sys.stdout.flush()
+    except (CliError, CommandError, ImproperlyConfigured) as error:
+        print_to_stderr(str(error))
+    except BrokenPipeError:
+        discard_stdout()  # the reader, such as `head`, has exited
+    except KeyboardInterrupt:
+        return 130  # the shell's exit status for Ctrl-C
+    except Exception:  # noqa: BLE001 - Python would exit with 1, which is a result of some commands
+        traceback.print_exc()
+    else:
+        return status
+    return get_error_status(name)
+
+
+def _run_remotely(name: str, connection: argparse.Namespace, options: argparse.Namespace) -> int:
+    from dashboard.integrations.cli.client import connect_to_server  # noqa: PLC0415 - `up` doesn't need requests
+
     url = env.get_text("WARREN_URL") if connection.url is None else connection.url
     token = env.get_text("WARREN_TOKEN") if connection.token is None else connection.token
-    with closing(Client(url.strip(), token.strip(), connection.ca_file or "")) as client:
+    with closing(connect_to_server(url.strip(), token.strip(), connection.ca_file or "")) as client:
         status: int = import_module(f"dashboard.integrations.cli.{name}").run(client, options)
-    sys.stdout.flush()
     return status
 
 
 def _drop_django_options(arguments: Sequence[str]) -> list[str]:
-    """Remove the options that Django lists in every command's help. They have no effect on a remote command."""
+    """Remove the options that Django gives every command. They have no effect here."""
     parser = argparse.ArgumentParser(prog=COMMAND, add_help=False, allow_abbrev=False)
     parser.add_argument("--no-color", "--force-color", "--traceback", action="store_true")
     parser.add_argument("-v", "--verbosity", type=int, choices=range(4))

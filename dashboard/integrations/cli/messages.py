@@ -1,17 +1,16 @@
-"""The flow of `warren messages peek` and `export`, and the remote transport, which can only peek."""
+"""Implements `warren messages peek`, and prints the messages of a local export."""
 
 from argparse import Namespace
 from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple
 
 from brokers.core.units.plurals import format_message_count
 from dashboard.integrations.cli.arguments import ALLOW_POLICY_HINT
 from dashboard.integrations.cli.client import ApiError, Client, quote_path_segment
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
-from dashboard.integrations.cli.tail import run_remote_tail
+from dashboard.integrations.cli.tail import print_tail
 
-_MAX_COUNT: Final = 1000
+MAX_PEEK: Final = 1000
 _DETAILS: Final = ("position", "offset", "redelivered", "delivery_count", "inbox_id", "decoded")
 _MESSAGE: Final = ("exchange", "routing_key", "properties", "headers", "body_encoding", "body")
 
@@ -33,19 +32,14 @@ class ReadResult(NamedTuple):
     notes: Iterable[str]
 
 
-class MessagesTransport(Protocol):
-    def read_messages(self, options: Namespace) -> ReadResult: ...
-
-
 def run(client: Client, options: Namespace) -> int:
     if options.verb == "tail":
-        return run_remote_tail(client, options)
-    return print_messages(_RemoteTransport(client), options)
+        return print_tail(client, options)
+    return print_messages(_peek(client, options), options)
 
 
-def print_messages(transport: MessagesTransport, options: Namespace) -> int:
+def print_messages(result: ReadResult, options: Namespace) -> int:
     """Print the messages to standard output as JSON lines, and notes to standard error."""
-    result = transport.read_messages(options)
     count = masked = 0
     for exported, details, is_masked in result.messages:
         names = () if options.verb == "export" else _DETAILS
@@ -67,35 +61,31 @@ def print_messages(transport: MessagesTransport, options: Namespace) -> int:
     return int(bool(result.incomplete_reason) or is_archive_unexpected)
 
 
-@dataclass(frozen=True, slots=True)
-class _RemoteTransport:
-    client: Client
-
-    def read_messages(self, options: Namespace) -> ReadResult:
-        if options.verb != "peek":
-            raise CliError(f"“messages {options.verb}” works only on Warren's machine. Use the web UI or the REST API.")
-        if options.take or options.archive:
-            flag = "--take" if options.take else "--archive"
-            raise CliError(f"{flag} works only on Warren's machine. Archive the messages in the web UI.")
-        if not 1 <= options.count <= _MAX_COUNT:
-            raise CliError(f"--count must be between 1 and {_MAX_COUNT:,}.")
-        queue = f"{quote_path_segment(options.vhost)}/{quote_path_segment(options.queue)}"
-        path = f"/brokers/{self.client.find_broker_id(options.broker)}/queues/{queue}/messages"
-        query = {name: getattr(options, name) for name in ("count", "offset", "reveal")}
-        if options.allow_policy is not None:
-            # The client omits a parameter that is False.
-            query["allow_policy"] = "true" if options.allow_policy else "false"
-        try:
-            response = self.client.get(path, **query)
-        except ApiError as error:
-            if "allow_policy" in error.errors:
-                raise CliError(f"{error.errors['allow_policy']} {ALLOW_POLICY_HINT}") from error
-            raise
-        messages = response["messages"]
-        archived = sum(message["inbox_id"] is not None for message in messages)
-        empty_note = "" if messages or response["fewer"] else "The queue has no ready messages."
-        notes = (response["plan"]["left_on_broker"], response["collected_note"] or empty_note)
-        return ReadResult(map(_convert_api_message, messages), archived, response["fewer"], notes)
+def _peek(client: Client, options: Namespace) -> ReadResult:
+    if options.verb != "peek":
+        raise CliError(f"“messages {options.verb}” works only on Warren's machine. Use the web UI or the REST API.")
+    if options.take or options.archive:
+        flag = "--take" if options.take else "--archive"
+        raise CliError(f"{flag} works only on Warren's machine. Archive the messages in the web UI.")
+    if not 1 <= options.count <= MAX_PEEK:
+        raise CliError(f"--count must be between 1 and {MAX_PEEK:,}.")
+    queue = f"{quote_path_segment(options.vhost)}/{quote_path_segment(options.queue)}"
+    path = f"/brokers/{client.find_broker_id(options.broker)}/queues/{queue}/messages"
+    query = {name: getattr(options, name) for name in ("count", "offset", "reveal")}
+    if options.allow_policy is not None:
+        # The client omits a parameter that is False.
+        query["allow_policy"] = "true" if options.allow_policy else "false"
+    try:
+        response = client.get(path, **query)
+    except ApiError as error:
+        if "allow_policy" in error.errors:
+            raise CliError(f"{error.errors['allow_policy']} {ALLOW_POLICY_HINT}") from error
+        raise
+    messages = response["messages"]
+    archived = sum(message["inbox_id"] is not None for message in messages)
+    empty_note = "" if messages or response["fewer"] else "The queue has no ready messages."
+    notes = (response["plan"]["left_on_broker"], response["collected_note"] or empty_note)
+    return ReadResult(map(_convert_api_message, messages), archived, response["fewer"], notes)
 
 
 def _convert_api_message(message: Json) -> ReadMessage:

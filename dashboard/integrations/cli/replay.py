@@ -1,9 +1,8 @@
-"""The flow of `warren replay`, and its remote transport."""
+"""Implements the `warren replay` command."""
 
 from argparse import Namespace
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Final, NamedTuple, Protocol
+from typing import Final
 
 from brokers.core import clock
 from brokers.core.units.plurals import format_message_count
@@ -31,7 +30,7 @@ _FIELDS: Final = (
 )
 _FINISHED: Final = frozenset({"done", "failed", "cancelled"})
 _REPORT_EVERY_S: Final = 10.0
-REPLAY_COUNTS: Final = (
+_COUNTS: Final = (
     "sent",
     "in_doubt",
     "unroutable",
@@ -51,51 +50,36 @@ _UNDELIVERED: Final = {
 }
 
 
-class StartedReplay(NamedTuple):
-    id: int
-    url: str
-    title: str = ""
-    collected_note: str = ""
-    is_from_archive: bool = False
-
-
-class ReplayTransport(Protocol):
-    """Runs a replay. Reports and statuses are in the REST API's format."""
-
-    def dry_run(self, options: Namespace, fields: Json) -> Json: ...
-
-    def start_replay(self, options: Namespace, fields: Json) -> StartedReplay: ...
-
-    def follow_replay(self, replay_id: int) -> Iterator[Json]:
-        """Wait until the replay ends or pauses itself, then poll its status. Yields at least one status."""
-
-
 def run(client: Client, options: Namespace) -> int:
-    return run_replay(_RemoteTransport(client), options)
-
-
-def run_replay(transport: ReplayTransport, options: Namespace) -> int:
     """Print the counts to standard output, and progress and errors to standard error."""
-    fields = _build_request_fields(options)
+    if options.rate is not None and not 0 < options.rate < float("inf"):
+        raise CliError("--rate must be a number greater than 0.")
+    body = _build_request_fields(options) | {"broker_id": client.find_broker_id(options.broker)}
+    if options.to_broker is not None:
+        body["to_broker_id"] = client.find_broker_id(options.to_broker)
     if options.dry_run:
-        return _print_dry_run(transport.dry_run(options, fields))
-    replay_id, url, title, note, is_from_archive = transport.start_replay(options, fields)
+        return _print_dry_run(client.post("/replays", body | {"dry_run": True}))
+    if options.confirmation:
+        body["confirmation"] = options.confirmation
+    started = client.post("/replays", body)
+    replay_id, note = started["id"], started["collected_note"]
+    url = f"{client.url}/replays/{replay_id}"
     if note:
         print_to_stderr(note)
     try:
-        print_to_stderr(f"Started replay {replay_id} on {options.broker}: {title or url}")
-        replay = _wait_for_outcome(transport.follow_replay(replay_id), options.wait)
+        print_to_stderr(f"Started replay {replay_id} on {options.broker}: {url}")
+        replay = _wait_for_outcome(_follow_replay(client, replay_id), options.wait)
     except KeyboardInterrupt, CliError:
         print_to_stderr(f"Replay {replay_id} is still running. To cancel it, use {url}")
         raise
     outcome = replay["outcome"]
     print_to_stderr(replay["outcome_summary"])
-    print_json({name: replay["counts"][name] for name in REPLAY_COUNTS} | {"outcome": outcome}, indent=None)
+    print_json({name: replay["counts"][name] for name in _COUNTS} | {"outcome": outcome}, indent=None)
     lines = _describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
     for line in lines:
         print_to_stderr(line)
     # The default chose the archive, although the queue has newer messages.
-    is_partial = bool(note) and is_from_archive and options.from_archive is None
+    is_partial = bool(note) and started["inbox"] and options.from_archive is None
     return int(bool(lines) or is_partial or (options.wait is not None and outcome not in {"succeeded", "empty"}))
 
 
@@ -201,42 +185,20 @@ def _is_outcome_pending(replay: Json, waited_s: float, wait: int | None) -> bool
     return replay["outcome"] in {"waiting", "processing", "unknown"} and waited_s < wait
 
 
-@dataclass(frozen=True, slots=True)
-class _RemoteTransport:
-    client: Client
-
-    def dry_run(self, options: Namespace, fields: Json) -> Json:
-        return self._post_replay(options, fields | {"dry_run": True})
-
-    def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
-        confirmation = {"confirmation": options.confirmation} if options.confirmation else {}
-        replay = self._post_replay(options, fields | confirmation)
-        url = f"{self.client.url}/replays/{replay['id']}"
-        return StartedReplay(
-            replay["id"], url, collected_note=replay["collected_note"], is_from_archive=replay["inbox"]
-        )
-
-    def follow_replay(self, replay_id: int) -> Iterator[Json]:
-        last_note, noted_at = "", clock.monotonic()
-        statuses = self.client.poll_job_status(f"/replays/{replay_id}")
-        while (replay := next(statuses))["state"] not in _FINISHED:
-            if replay["state"] == "paused" and replay["sentence"]:
-                yield replay  # it paused itself
-                return
-            note = _describe_progress(replay)
-            if note != last_note and clock.monotonic() - noted_at > _REPORT_EVERY_S:
-                print_to_stderr(note)
-                last_note, noted_at = note, clock.monotonic()
-        yield replay
-        yield from statuses
-
-    def _post_replay(self, options: Namespace, fields: Json) -> Json:
-        body = fields | {"broker_id": self.client.find_broker_id(options.broker)}
-        if options.rate is not None and not 0 < options.rate < float("inf"):
-            raise CliError("--rate must be a number greater than 0.")
-        if options.to_broker is not None:
-            body["to_broker_id"] = self.client.find_broker_id(options.to_broker)
-        return self.client.post("/replays", body)
+def _follow_replay(client: Client, replay_id: int) -> Iterator[Json]:
+    """Wait until the replay ends or pauses itself, then poll its status. Yields at least one status."""
+    last_note, noted_at = "", clock.monotonic()
+    statuses = client.poll_job_status(f"/replays/{replay_id}")
+    while (replay := next(statuses))["state"] not in _FINISHED:
+        if replay["state"] == "paused" and replay["sentence"]:
+            yield replay  # it paused itself
+            return
+        note = _describe_progress(replay)
+        if note != last_note and clock.monotonic() - noted_at > _REPORT_EVERY_S:
+            print_to_stderr(note)
+            last_note, noted_at = note, clock.monotonic()
+    yield replay
+    yield from statuses
 
 
 def _describe_progress(replay: Json) -> str:

@@ -1,10 +1,10 @@
-"""The flow of `warren messages tail`, and its remote transport."""
+"""Implements the `warren messages tail` command."""
 
 import signal
 import sys
 import threading
 from argparse import Namespace
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
@@ -14,17 +14,13 @@ from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, escape_for_terminal, print_json, print_to_stderr
 
 
-def run_remote_tail(client: Client, options: Namespace) -> int:
-    path = f"/brokers/{client.find_broker_id(options.broker)}/tap"
-    target = {"vhost": options.vhost, "kind": options.kind, "name": options.name or "amq.default"}
-    body = {"search": options.search, "count": options.count, "duration_s": options.duration, "reveal": options.reveal}
-    return print_tail(client.get(f"{path}/plan", **target), client.stream_json_lines(path, target | body), options)
-
-
-def print_tail(plan: Json, events: Generator[Json], options: Namespace) -> int:
-    """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap."""
+def print_tail(client: Client, options: Namespace) -> int:
+    """Print messages to standard output, and everything else to standard error."""
     if options.duration > MAX_DURATION_S:
         raise CliError("--duration can be at most 1h.")
+    path = f"/brokers/{client.find_broker_id(options.broker)}/tap"
+    target = {"vhost": options.vhost, "kind": options.kind, "name": options.name or "amq.default"}
+    plan = client.get(f"{path}/plan", **target)
     _print_coverage(plan)
     if command := plan["enable_command"]:
         print_to_stderr(f"To enable tracing, run on each node: {escape_for_terminal(command)}")
@@ -33,6 +29,8 @@ def print_tail(plan: Json, events: Generator[Json], options: Namespace) -> int:
         print_to_stderr(f"Risk: {escape_for_terminal(risk)}")
     if options.dry_run or not plan["can_start"]:
         return int(not plan["can_start"])
+    body = {"search": options.search, "count": options.count, "duration_s": options.duration, "reveal": options.reveal}
+    events = client.stream_json_lines(path, target | body)
     status: dict[str, Any] = plan | {"state": "starting", "missed": 0}
     printed = 0
     try:

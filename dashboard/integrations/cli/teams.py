@@ -1,22 +1,17 @@
-"""Runs `warren teams` against a remote Warren. The teams file is parsed on the server."""
+"""Implements the `warren teams` command. The API parses the file."""
 
 from argparse import Namespace
-from dataclasses import dataclass
 
 from dashboard.integrations.cli.client import Client
-from dashboard.integrations.cli.yaml_files import FileChanges, export_or_apply_file
+from dashboard.integrations.cli.output import read_file, write_file
+from dashboard.integrations.cli.yaml_files import apply_file, print_file_changes
 
 
 def run(client: Client, options: Namespace) -> int:
-    return export_or_apply_file(_RemoteTransport(client), options)
-
-
-@dataclass(frozen=True, slots=True)
-class _RemoteTransport:
-    client: Client
-
-    def export_file(self, _options: Namespace) -> str:
-        return self.client.get_text("/team-file", "text/yaml")
-
-    def apply_file(self, data: bytes, options: Namespace) -> FileChanges:
-        return FileChanges(self.client.post("/team-file/apply", data, dry_run=options.dry_run, prune=options.prune))
+    if options.verb == "export":
+        write_file(options.file, client.get_text("/team-file", "text/yaml"))
+    else:
+        file = read_file(options.file)
+        summary = apply_file(client, "/team-file", file, dry_run=options.dry_run, prune=options.prune)
+        print_file_changes(summary, prune=options.prune)
+    return 0

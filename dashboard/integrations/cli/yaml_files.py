@@ -1,40 +1,36 @@
-"""The flow that exports or applies a YAML file, for `warren rules`, `warren teams` and `warren dashboards`."""
+"""Applies a YAML file and prints its changes, for `warren rules`, `warren teams` and `warren dashboards`."""
 
-from argparse import Namespace
-from typing import NamedTuple, Protocol
+import json
+from http import HTTPStatus
 
-from dashboard.integrations.cli.conversion_report import describe_conversions
-from dashboard.integrations.cli.output import CliError, Json, print_json, print_line, read_file, write_file
-from dashboard.integrations.cli.reports import convert_rules_to_json, describe_changes_from_file
-
-
-class FileChanges(NamedTuple):
-    """A file's changes in the REST API's format. `error` is the reason why they can't be saved, if there is one."""
-
-    summary: Json
-    error: str = ""
+from dashboard.integrations.cli.client import ApiError, Client
+from dashboard.integrations.cli.output import Json, print_line
 
 
-class FileTransport(Protocol):
-    def export_file(self, options: Namespace, /) -> str: ...
+def apply_file(client: Client, path: str, file: bytes, **query: object) -> Json:
+    """The API applies a file in one transaction, so a refusal has changed nothing."""
+    try:
+        return client.post(f"{path}/apply", file, **query)
+    except ApiError as error:
+        if error.status not in {HTTPStatus.CONFLICT, HTTPStatus.UNPROCESSABLE_CONTENT} or "Nothing was" in str(error):
+            raise
+        raise ApiError(f"{error} Nothing was changed.", error.status, error.errors) from error
 
-    def apply_file(self, data: bytes, options: Namespace) -> FileChanges: ...
+
+def print_file_changes(summary: Json, *, prune: bool) -> None:
+    for name in summary["added"]:
+        print_line(f"+ {name}")
+    for name, fields in summary["changed"].items():
+        print_line(f"~ {name}")
+        for field, (before, after) in fields.items():
+            print_line(f"    {field}: {_format_value(before)} → {_format_value(after)}")
+    for name in summary["others"]:
+        print_line(f"- {name}" if prune else f"  {name} (not in the file, kept)")
+    if not (summary["added"] or summary["changed"] or (prune and summary["others"])):
+        print_line("No changes.")
+    for warning in summary["warnings"]:
+        print_line(f"Warning: {warning}")
 
 
-def export_or_apply_file(transport: FileTransport, options: Namespace) -> int:
-    as_json = getattr(options, "json", False)  # only `rules` has --json
-    if options.verb == "export":
-        text = transport.export_file(options)
-        write_file(options.file, convert_rules_to_json(text) if as_json else text)
-        return 0
-    summary, error = transport.apply_file(read_file(options.file), options)
-    if as_json:
-        print_json(summary)
-    else:
-        # Only rules have conversions.
-        conversions = describe_conversions(summary.get("conversions", ()))
-        for line in (*conversions, *describe_changes_from_file(summary, prune=options.prune)):
-            print_line(line)
-    if error:
-        raise CliError(error)
-    return 0
+def _format_value(value: object) -> str:
+    return "(default)" if value is None else json.dumps(value, ensure_ascii=False)

@@ -1,19 +1,15 @@
-"""`warren messages`: peeks at, tails, exports and publishes messages through stdin and stdout."""
+"""`warren messages`. Only what has no size limit is implemented here: exporting, archiving and publishing files."""
 
 import json
 import sys
 from argparse import Namespace
-from collections.abc import Generator
-from contextlib import closing
-from dataclasses import asdict, dataclass
-from itertools import chain
 
 from django.core.management.base import CommandError
 
 from brokers.core.text_encoding import FileError
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.reading import Content, iter_with_reader
-from brokers.messages.errors import MaskedExportError
+from brokers.messages.errors import ContentUnavailableError, MaskedExportError
 from brokers.messages.files.export import to_peeked_message
 from brokers.messages.files.spool import Spool
 from brokers.messages.reading.consuming.memory_budget import REORDERED
@@ -23,23 +19,20 @@ from brokers.messages.reading.queues.planning import PeekMethod
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.sending.publishing.publisher import PublishStatus
 from brokers.messages.store.safety_copies import describe_new_copies, get_queue_copies
-from brokers.messages.tap.firehose import TapTarget
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent
 from dashboard.integrations.cli.arguments import ALL_MESSAGES, ALLOW_POLICY_HINT
-from dashboard.integrations.cli.messages import ReadMessage, ReadResult, print_messages
-from dashboard.integrations.cli.output import Json, print_json, print_to_stderr
-from dashboard.integrations.cli.tail import print_tail
-from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
+from dashboard.integrations.cli.messages import MAX_PEEK, ReadMessage, ReadResult, print_messages
+from dashboard.integrations.cli.output import print_json, print_to_stderr
+from dashboard.management.api_command import ApiCommand
+from dashboard.management.table_commands import get_broker_by_name, use_database
 from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.publish_file import PublishTarget, publish_file
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
-from dashboard.messages.actions.tap import TapRequest, TapSession, preview_tap
-from dashboard.messages.actions.tap_feed import iter_event_batches
 from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
 
 _FATES = {
@@ -49,72 +42,74 @@ _FATES = {
 }
 
 
-class Command(LocalFlowCommand):
-    def run_flow(self, options: Namespace) -> int:
-        broker = get_broker_by_name(options.broker)
-        if options.verb == "publish":
-            target = PublishTarget(broker, options.vhost, options.exchange, options.key)
-            return _publish_messages_from_stdin(target, Consent(expected_messages=options.expected_messages))
-        if options.verb == "tail":
-            return _tail_messages(broker, options)
+class Command(ApiCommand):
+    def run(self, options: Namespace) -> int:
+        is_plain_peek = options.verb == "peek" and not (options.take or options.archive or options.count > MAX_PEEK)
+        if is_plain_peek or options.verb == "tail":
+            return super().run(options)
         try:
-            if options.verb == "copies":
-                _run_copies_verb(broker, options)
-                return 0
-            with Spool() as spool:
-                return print_messages(_LocalTransport(broker, spool), options)
+            with use_database():
+                return _run_file_verb(get_broker_by_name(options.broker), options)
         except MaskedExportError as error:
             raise CommandError(f"{error.detail} Use --reveal REASON, or --masked for a masked copy.") from error
-
-
-@dataclass(frozen=True, slots=True)
-class _LocalTransport:
-    broker: Broker
-    spool: Spool
-
-    def read_messages(self, options: Namespace) -> ReadResult:
-        actor, queue, count = get_command_line_actor(), (self.broker, options.vhost, options.queue), options.count
-        if count < 1:
-            raise CommandError(f"--count is {count}; it must be at least 1.")
-        try:
-            start = parse_stream_offset(options.offset)
-        except InvalidOffsetError as error:
+        except (ActionRefusedError, ContentUnavailableError) as error:
             raise CommandError(str(error)) from error
-        reader = get_masked_or_unmasked_content_reader(
-            actor, *queue, options.reveal, messages=None if count == ALL_MESSAGES else count
+
+
+def _run_file_verb(broker: Broker, options: Namespace) -> int:
+    if options.verb == "publish":
+        target = PublishTarget(broker, options.vhost, options.exchange, options.key)
+        return _publish_messages_from_stdin(target, Consent(expected_messages=options.expected_messages))
+    if options.verb == "copies":
+        _run_copies_verb(broker, options)
+        return 0
+    with Spool() as spool:
+        return print_messages(_export_messages(broker, spool, options), options)
+
+
+def _export_messages(broker: Broker, spool: Spool, options: Namespace) -> ReadResult:
+    actor, queue, count = get_command_line_actor(), (broker, options.vhost, options.queue), options.count
+    if count < 1:
+        raise CommandError(f"--count is {count}; it must be at least 1.")
+    try:
+        start = parse_stream_offset(options.offset)
+    except InvalidOffsetError as error:
+        raise CommandError(str(error)) from error
+    reader = get_masked_or_unmasked_content_reader(
+        actor, *queue, options.reveal, messages=None if count == ALL_MESSAGES else count
+    )
+    is_peek = options.verb != "export"
+    allow_masks = is_peek or options.masked
+    try:
+        report = acting.export_queue_messages(
+            actor,
+            *queue,
+            count,
+            spool,
+            offset=start,
+            archive_if_needed=options.take,
+            archive=options.archive,
+            allow_policy=options.allow_policy,
+            allow_masks=allow_masks or not reader.has_masking_rules,
         )
-        is_peek = options.verb != "export"
-        allow_masks = is_peek or options.masked
-        try:
-            report = acting.export_queue_messages(
-                actor,
-                *queue,
-                count,
-                self.spool,
-                offset=start,
-                archive_if_needed=options.take,
-                archive=options.archive,
-                allow_policy=options.allow_policy,
-                allow_masks=allow_masks or not reader.has_masking_rules,
-            )
-        except ActionRefusedError as error:
-            cause = error.__cause__
-            if isinstance(cause, PeekRefusedError) and cause.needs_policy:
-                raise CommandError(f"{error} {ALLOW_POLICY_HINT}") from error
-            can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.ARCHIVE
-            hint = " Use --take to archive the messages." if can_archive else ""
-            raise CommandError(f"{error}{hint}") from error
-        messages = (
-            _convert_message(one, current.read(one.raw), is_peek=is_peek, allow_masks=allow_masks)
-            for one, current in iter_with_reader(self.spool, reader)
-        )
-        hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
-        notes = [describe_new_copies(report.safety_copies)]
-        if not report.archived:
-            notes.append(describe_collected(queue[0].pk, options.vhost, options.queue, PEEK_ADVICE))
-        if not report.order_kept and not report.fewer:
-            notes.append(REORDERED)
-        return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)
+    except ActionRefusedError as error:
+        cause = error.__cause__
+        if isinstance(cause, PeekRefusedError) and cause.needs_policy:
+            raise CommandError(f"{error} {ALLOW_POLICY_HINT}") from error
+        can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.ARCHIVE
+        hint = " Use --take to archive the messages." if can_archive else ""
+        raise CommandError(f"{error}{hint}") from error
+    messages = (
+        _convert_message(one, current.read(one.raw), is_peek=is_peek, allow_masks=allow_masks)
+        for one, current in iter_with_reader(spool, reader)
+    )
+    hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
+    notes = [describe_new_copies(report.safety_copies)]
+    if not report.archived:
+        notes.append(describe_collected(queue[0].pk, options.vhost, options.queue, PEEK_ADVICE))
+    if not report.order_kept and not report.fewer:
+        notes.append(REORDERED)
+    return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)
 
 
 def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool, allow_masks: bool) -> ReadMessage:
@@ -133,19 +128,6 @@ def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool,
         "decoded": json.loads(content.json) if is_peek and content.body.form is BodyForm.DECODED else None,
     }
     return ReadMessage(exported, details, bool(content.masked_value_count))
-
-
-def _tail_messages(broker: Broker, options: Namespace) -> int:
-    actor = get_command_line_actor()
-    target = TapTarget(options.vhost, options.kind, options.name)
-    session = TapSession(actor, TapRequest(broker, target, options.duration, options.reveal), lambda: actor.rights)
-
-    def iter_events() -> Generator[Json]:
-        with closing(iter_event_batches(session, options.search, options.count)) as batches:
-            yield from chain.from_iterable(batches)
-
-    plan = asdict(preview_tap(actor.rights, broker, target))
-    return print_tail(plan, iter_events(), options)
 
 
 def _run_copies_verb(broker: Broker, options: Namespace) -> None:

@@ -1,7 +1,7 @@
 """`warren problems`, which is implemented in `dashboard.integrations.cli.problems`."""
 
-from dashboard.management.base import RemoteCommand
+from dashboard.management.api_command import ApiCommand
 
 
-class Command(RemoteCommand):
+class Command(ApiCommand):
     pass

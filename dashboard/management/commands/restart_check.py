@@ -1,7 +1,7 @@
 """`warren restart_check`, which is implemented in `dashboard.integrations.cli.restart_check`."""
 
-from dashboard.management.base import RemoteCommand
+from dashboard.management.api_command import ApiCommand
 
 
-class Command(RemoteCommand):
+class Command(ApiCommand):
     pass

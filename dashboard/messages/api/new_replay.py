@@ -1,4 +1,4 @@
-"""Parses and previews a replay for the API, the command and MCP, which all take the fields of `NewReplay`."""
+"""Parses and previews a replay for the API and MCP, which both take the fields of `NewReplay`."""
 
 from typing import Any
 

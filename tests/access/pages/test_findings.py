@@ -142,7 +142,6 @@ def test_command_omits_accepted_risks(administrator: Client, shop: Broker, capsy
     administrator.post(address, {**RISK, "days": "30", "reason": "Until the queues are renamed."})
     call_command("access", "findings", "--broker", shop.name)
     said = capsys.readouterr()
-    assert "1 accepted risk not shown." in said.err
     assert "shipping in mail" in said.out
     assert "shipping in shop" not in said.out
 

@@ -110,7 +110,7 @@ def test_exit_status_distinguishes_drift_from_errors(shop, any_broker, vhost, tm
     for arguments, expected in (
         (("diff", "shop", tmp_path / "missing", *scope), "Can't read"),
         (("diff", "other", path), "no broker named other"),
-        (("diff", "shop", path), "Choose the target vhost with --vhost."),
+        (("diff", "shop", path), "--vhost: The file doesn’t name a vhost"),
         (("diff", "shop", path, "--vhost", f"{vhost}-gone"), "There is no vhost"),
         (("export", "shop", "--backup"), "no backup yet"),
         (("import", "shop", path, *scope, "--delete-extra"), "add --expected-messages 0"),

@@ -3,7 +3,7 @@
 import io
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -16,9 +16,9 @@ from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.store import storage
 from dashboard.accounts.rights import load_rights
 from dashboard.common.confirmations.preview import DestructiveAction
+from dashboard.integrations.cli.client import Client
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError
 from dashboard.integrations.mcp.write_tools import purge_queue, replay_messages
-from dashboard.management.commands.replay import Command
 from tests.common.confirmations.race import QUEUE, Case, Scene
 from tests.support.messages.dead_letters import run_job_inline
 from tests.support.messages.groups import compute_group
@@ -88,7 +88,11 @@ def replay_api(scene: Scene) -> Previewed:
 
 
 def replay_command(scene: Scene) -> Previewed:
-    scene.fixture("monkeypatch").setattr(Command, "_wait_for_job", lambda _command, job: run_job_inline(job))
+    def run_jobs_and_poll(client: Client, path: str) -> Iterator[dict[str, Any]]:
+        run_jobs()
+        yield client.get(path)
+
+    scene.fixture("monkeypatch").setattr(Client, "poll_job_status", run_jobs_and_poll)
     command, output = ("replay", "shop", scene.vhost, QUEUE, "--to-own-queue"), io.StringIO()
     call_command(*command, "--dry-run", stdout=output)
     report = json.loads(output.getvalue())

@@ -1,7 +1,6 @@
 """Each entry point decides a replay's permissions once, before it connects to a broker."""
 
 import inspect
-from argparse import Namespace
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -20,7 +19,6 @@ from dashboard.accounts.rights import Rights
 from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.integrations.mcp.caller import ToolCallError
 from dashboard.integrations.mcp.write_tools import replay_messages
-from dashboard.management.commands.replay import Command
 from dashboard.messages.actions import replay_request, replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import JobRequest
@@ -109,13 +107,6 @@ def test_api_and_undo_decide_once(source, vhost, api, inbox):
     second = run_job_inline(Job.objects.latest("pk"))
     with expect_decisions(vhost):
         assert api.status(f"/replays/{second.pk}/put-back", "POST") == 201
-
-
-def test_command_decides_once(source, vhost):
-    options = Namespace(broker=source.name, to_broker=None, doesnt_retry=[], from_archive=False, confirmation="")
-    for step in (Command().dry_run, Command().start_replay):
-        with expect_decisions(vhost):
-            step(options, {"vhost": vhost, "queue": "dead"})
 
 
 def test_mcp_tool_decides_once(source, vhost):

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pika
 import pytest
-from django.core.management import CommandError, call_command
+from django.core.management import CommandError, call_command, execute_from_command_line
 
 import brokers.core.clock
 from brokers.jobs.models import Job
@@ -156,7 +156,7 @@ WRONG = [
     (("shop", "V", "dead", "--key", "k"), "A routing key requires a target exchange"),
     (("shop", "V", "dead", "--first", "0"), "first: Must be at least 1."),
     (("shop", "V", "dead", "--rate", "nan"), "Enter a rate"),
-    (("shop", "V", "dead", "--rate", "0"), "rate: Must be greater than 0."),
+    (("shop", "V", "dead", "--rate", "0"), "--rate must be a number greater than 0."),
     (("shop", "V", "d" * 256), "limited to 255 bytes"),
 ]
 
@@ -175,13 +175,13 @@ def test_fails_if_another_replay_uses_the_queue(watched_broker, vhost, shop):
         call_command("replay", "shop", vhost, "dead")
 
 
-def test_fails_if_no_worker_is_running(watched_broker, vhost, shop, clock):
+def test_fails_if_no_worker_is_running(watched_broker, vhost, shop, clock, run):
     shop.dead_letter([b"a"])
     clock.skip_sleeps()
-    with pytest.raises(CommandError, match="No worker is running jobs"):
-        call_command("replay", "shop", vhost, "dead")
+    status, counts, said = run("shop", vhost, "dead")
+    assert (status, counts["sent"], "No worker is running jobs" in said) == (1, 0, True)
     assert Job.objects.get().state == "cancelled"
-    assert AuditEntry.objects.get().detail == "The job was canceled."
+    assert AuditEntry.objects.get(action="letters.replay").detail == "The job was canceled."
     assert shop.count("dead") == 1
 
 
@@ -190,9 +190,9 @@ def test_an_interrupted_command_leaves_the_replay_running(watched_broker, vhost,
         raise KeyboardInterrupt
 
     # Replace only the command's own reference: an interrupt in any other sleep would end the test run.
-    monkeypatch.setattr("dashboard.management.commands.replay.clock", Mock(wraps=brokers.core.clock, sleep=interrupt))
+    monkeypatch.setattr("dashboard.integrations.cli.client.clock", Mock(wraps=brokers.core.clock, sleep=interrupt))
     with pytest.raises(SystemExit) as ended:
-        call_command("replay", "shop", vhost, "dead")
+        execute_from_command_line(["warren", "replay", "shop", vhost, "dead"])
     assert ended.value.code == 130
     job = Job.objects.get()
     assert job.state == "queued"

@@ -15,7 +15,7 @@ from brokers.alerts.rules.warnings import find_threshold_warning, list_import_wa
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.integrations.cli.quantities import build_float_type
-from dashboard.integrations.cli.reports import convert_rules_to_json
+from dashboard.integrations.cli.rules import convert_rules_to_json
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
