@@ -38,6 +38,7 @@ COMMANDS: Final = {
         "teams": "export or apply teams and the queues they own",
         "dashboards": "export or apply dashboards",
         "access": "check, audit and edit a broker's permissions",
+        "api": "call any route of the REST API",
     },
     "Users": {
         "user": "manage users, roles and passwords",

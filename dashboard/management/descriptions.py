@@ -4,6 +4,7 @@ from typing import Final
 
 DESCRIPTIONS: Final = {
     "access": "Check, audit and edit a broker's permissions. Checks use the same rules as the broker.",
+    "api": "Send a request to any route of the REST API, and print the response.",
     "backup": (
         "Back up users, brokers, history, rules, archived messages and the audit log to a file. Warren can keep "
         "running. Encryption keys are not included: store them separately (see docs/guides/deploy/backup.md)."

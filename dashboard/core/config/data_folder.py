@@ -21,6 +21,7 @@ _NEED_DATABASE = frozenset(
         "search",
         "readiness",
         "restart_check",
+        "api",
         "dashboards",
         "route",
         "load",

@@ -324,6 +324,24 @@ def _add_definitions_arguments(parser: ArgumentParser) -> None:
     )
 
 
+def _add_api_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("path", help="a route under /api/v1, such as brokers/prod/connections")
+    parser.add_argument(
+        "-X",
+        "--method",
+        type=str.upper,
+        choices=("GET", "POST", "PUT", "PATCH", "DELETE"),
+        help="default: POST with fields or --input, and otherwise GET",
+    )
+    for *flags, text in (
+        ("-f", "--raw-field", "a string in the JSON body; with GET, DELETE or --input, a query parameter"),
+        ("-F", "--field", "like -f, but a value that is valid JSON keeps its type"),
+    ):
+        parser.add_argument(*flags, action="append", default=[], metavar="NAME=VALUE", help=f"{text} (repeatable)")
+    parser.add_argument("--input", metavar="FILE", help="the request body, or - for standard input")
+    parser.add_argument("--paginate", action="store_true", help="print the items of all pages as one array")
+
+
 def _add_object_name_arguments(parser: ArgumentParser, kind: str) -> None:
     parser.add_argument("broker", help=_BROKER)
     parser.add_argument("vhost", help="the vhost's name, such as /")
@@ -345,4 +363,5 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "teams": _add_teams_arguments,
     "dashboards": _add_dashboards_arguments,
     "access": add_access_arguments,
+    "api": _add_api_arguments,
 }

@@ -54,21 +54,21 @@ class Client:
         self._session.close()
 
     def get(self, path: str, **query: object) -> Json:
-        return self._decode_json_response(self._send_request("GET", path, query))
+        return self.decode_json(self.send("GET", path, _encode_query(query)))
 
     def get_text(self, path: str, content_type: str, **params: Any) -> str:
-        response = self._send_request("GET", path, params)
+        response = self.send("GET", path, _encode_query(params))
         if not response.headers.get("Content-Type", "").startswith(content_type):
             raise self._build_unexpected_response_error(response)
         return response.content.decode()
 
     def post(self, path: str, body: Json | bytes, **query: object) -> Json:
         """Post a JSON object, or the raw bytes of a file."""
-        return self._decode_json_response(self._send_request("POST", path, query, body))
+        return self.decode_json(self.send("POST", path, _encode_query(query), body))
 
     def stream_json_lines(self, path: str, body: Json) -> Generator[Json]:
         """Post a JSON object, and yield each line of the response as it arrives."""
-        with self._send_request("POST", path, {}, body, stream=True) as response:
+        with self.send("POST", path, [], body, stream=True) as response:
             try:
                 yield from map(json.loads, filter(None, response.iter_lines(1 << 20)))
             except requests.RequestException as error:
@@ -135,18 +135,15 @@ class Client:
             warning = f"There is no vhost named {vhost}. Available vhosts: {_list_names(names)}."
             print_to_stderr(f"Warning: {escape_for_terminal(warning)}")
 
-    def _send_request(
+    def send(
         self,
         method: str,
         path: str,
-        query: Mapping[str, object],
+        params: list[tuple[str, str]],
         body: Json | bytes | None = None,
         *,
         stream: bool = False,
     ) -> requests.Response:
-        params = {
-            name: "true" if value is True else str(value) for name, value in query.items() if _is_parameter_set(value)
-        }
         is_file = isinstance(body, bytes)
         try:
             response = self._session.request(
@@ -168,7 +165,7 @@ class Client:
             raise self._build_api_error(response, method)
         return response
 
-    def _decode_json_response(self, response: requests.Response) -> Json:
+    def decode_json(self, response: requests.Response) -> Json:
         try:
             value = response.json()
         except ValueError:
@@ -203,7 +200,7 @@ class Client:
                 f"{self.url} redirects to {target}. Check the URL, including https:// and its path.", status
             )
         if response.headers.get("Content-Type", "").startswith("application/problem+json"):
-            problem = self._decode_json_response(response)
+            problem = self.decode_json(response)
             errors, detail = problem.get("errors") or {}, str(problem.get("detail", response.reason))
             lines = [f"{name}: {message}" for name, message in errors.items()]
             # With one error, the detail can be that field's message, without the field's name.
@@ -252,8 +249,10 @@ def _list_names(names: Collection[str]) -> str:
     return ", ".join(sorted(names)[:_MAX_NAMES]) + (", …" if len(names) > _MAX_NAMES else "")
 
 
-def _is_parameter_set(value: object) -> bool:
-    return value is not None and value is not False and value != ""
+def _encode_query(query: Mapping[str, object]) -> list[tuple[str, str]]:
+    """Leave out the parameters that are None, False or empty."""
+    given = {name: value for name, value in query.items() if value is not None and value is not False and value != ""}
+    return [(name, "true" if value is True else str(value)) for name, value in given.items()]
 
 
 def _normalize_url(url: str) -> str:
