@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from itertools import batched
 from typing import Any, Final, Protocol, cast
 
-from brokers.core.text_encoding import FileError, parse_json, read_json, split_lines
+from brokers.core.text_encoding import FileError, parse_json, split_lines
 from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, QuestionError, parse_access_question
+from dashboard.integrations.cli.access_apply import apply_file
 from dashboard.integrations.cli.access_arguments import SEVERITIES
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.main import get_error_status
-from dashboard.integrations.cli.output import CliError, Json, print_json, print_line, print_to_stderr, read_file
+from dashboard.integrations.cli.output import CliError, Json, print_line, print_to_stderr
 
 _BATCH_SIZE: Final = 500
 _DECISION_STATUS: Final = {True: 0, False: 1, None: 2}
@@ -22,8 +23,6 @@ _DECISION_STATUS: Final = {True: 0, False: 1, None: 2}
 _FAILS: Final = {"unresolved": True, "matches_nothing": False}
 _FINDING_TEXT_FIELDS: Final = ("code", "severity", "says", "user", "vhost", "permission", "expression", "fix")
 _MAX_LINE_BYTES: Final = 1_000_000
-# Far more than the largest number of edits needs.
-_MAX_PLAN_BYTES: Final = 10_000_000
 
 
 def read_question(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -39,19 +38,6 @@ def read_question(options: Mapping[str, Any]) -> dict[str, Any]:
     except QuestionError as error:
         raise CliError(str(error)) from error
     return fields
-
-
-def read_plan_file(name: str) -> Any:
-    """Return the JSON in a file of edits. Raises CliError."""
-    data = read_file(name, _MAX_PLAN_BYTES + 1)
-    if len(data) > _MAX_PLAN_BYTES:
-        raise CliError(
-            f"{name}: The file is larger than {_MAX_PLAN_BYTES // 1_000_000} MB. Split it into several plans."
-        )
-    try:
-        return read_json(data)
-    except FileError as error:
-        raise CliError(f"{name}: {error}") from error
 
 
 class QuestionReader:
@@ -104,7 +90,7 @@ def run(client: Client, options: Namespace) -> int:
         raise CliError("--definitions checks a file on this machine. Remove --url, --token and --ca-file.")
     path = f"/brokers/{client.find_broker_id(options.broker)}/access"
     if options.verb == "apply":
-        return _apply_edits(client, path, options)
+        return apply_file(client, path, options)
     return run_check(_BrokerPermissions(client, path), options)
 
 
@@ -150,42 +136,3 @@ def _encode_finding(finding: Json) -> str:
 
 def _describe_finding(finding: Json) -> str:
     return f"{finding['severity'].capitalize()}: {finding['says']}"
-
-
-def _apply_edits(client: Client, path: str, options: Namespace) -> int:
-    document = read_plan_file(options.plan)
-    plan = client.post(f"{path}/plans", document if isinstance(document, dict) else {"edits": document})
-    plan_path = f"{path}/plans/{plan['id']}"
-    for warning in plan["warnings"]:
-        print_to_stderr(_describe_finding(warning))
-    body = {"close_connections": options.close_connections}
-    _print_preview(client.post(f"{plan_path}/apply", body | {"dry_run": True})["preview"])
-    if options.dry_run:
-        print_json(plan)
-        return 0
-    # The file itself counts as the confirmation.
-    body |= {"confirm": plan["confirm"] or "", "expected_messages": options.expected_messages}
-    plan = _wait_for_plan_and_print_it(client, plan_path, client.post(f"{plan_path}/apply", body))
-    check = plan["connection_check"]
-    may_keep_access = check and (check["error"] or (options.close_connections and check["still_open"] != []))
-    return int(plan["state"] != "applied" or bool(may_keep_access))
-
-
-def _print_preview(preview: Json) -> None:
-    for note in preview["notes"]:
-        print_to_stderr(note)
-    if preview["losses"]:
-        print_to_stderr(preview["summary"])
-
-
-def _wait_for_plan_and_print_it(client: Client, plan_path: str, plan: Json) -> Json:
-    passwords = plan["passwords"]
-    updates = client.poll_job_status(plan_path)
-    try:
-        while plan["state"] == "applying":
-            plan = next(updates)
-    finally:
-        # Warren returns new passwords only once, so print them even if waiting fails.
-        print_json(plan | {"passwords": passwords})
-    print_to_stderr(plan["sentence"])
-    return plan
