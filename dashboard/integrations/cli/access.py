@@ -89,6 +89,9 @@ def run(client: Client, options: Namespace) -> int:
     if options.broker is None:
         raise CliError("--definitions checks a file on this machine. Remove --url, --token and --ca-file.")
     path = f"/brokers/{client.find_broker_id(options.broker)}/access"
+    if options.verb == "export":
+        sys.stdout.write(client.get_text(f"{path}/file", "text/yaml"))
+        return 0
     if options.verb == "apply":
         return apply_file(client, path, options)
     return run_check(_BrokerPermissions(client, path), options)

@@ -47,9 +47,17 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
             metavar="VERSION",
             help="with a file: the Erlang version of that broker, e.g. 29 (default: the newest)",
         )
+    export = verbs.add_parser("export", help="print users, permissions and limits as YAML, without secrets")
+    export.add_argument("broker", help="the broker's name in Warren")
     edit = verbs.add_parser("apply", help="edit a broker's users, vhosts, permissions and limits from a file")
     edit.add_argument("broker", help="the broker's name in Warren")
-    edit.add_argument("plan", metavar="PLAN.json", help="a file of edits (see docs/reference/manage/access.md)")
+    edit.add_argument("plan", metavar="FILE", help="a file in the format of `access export`, or a JSON list of edits")
+    edit.add_argument("--check", action="store_true", help="only list the differences, and exit with 1 if there is one")
+    edit.add_argument("--prune", action="store_true", help="remove the permissions and limits that the file omits")
+    edit.add_argument(
+        "--revoke", action="append", default=[], metavar="USER", help="prune this unlisted user even if it is connected"
+    )
+    edit.add_argument("--passwords", metavar="FILE", help="save generated passwords in this new file")
     edit.add_argument("--dry-run", action="store_true", help="only show what would change")
     edit.add_argument(
         "--close-connections",

@@ -8,11 +8,9 @@ import yaml
 
 from brokers.access.models import Plan
 from dashboard.accounts.models import Role
-from tests.access.edits.conftest import any_place, place
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 
-__all__ = ["any_place", "place"]
 pytestmark = pytest.mark.gate
 NOTHING = {"configure": "", "write": "", "read": ""}
 

@@ -131,7 +131,7 @@ def test_plans_match_and_the_audit_log_names_each_actor(run, watched_broker, vho
 def test_passwords_are_printed_if_waiting_for_a_long_plan_fails(tmp_path, capsys):
     file = tmp_path / "plan.json"
     file.write_text("[]")
-    plan = {"id": 1, "state": "applying", "warnings": [], "confirm": None, "passwords": None}
+    plan = {"id": 1, "state": "applying", "changes": [], "warnings": [], "confirm": None, "passwords": None}
     passwords = {"passwords": {"ann": "generated"}}
 
     def poll(_path):
@@ -140,7 +140,7 @@ def test_passwords_are_printed_if_waiting_for_a_long_plan_fails(tmp_path, capsys
 
     warren = Mock(poll_job_status=poll)
     warren.post.side_effect = [plan, {"preview": {"losses": [], "notes": []}}, plan | passwords]
-    flags = {"dry_run": False, "close_connections": False, "expected_messages": None}
+    flags = {"dry_run": False, "close_connections": False, "expected_messages": None, "check": False, "prune": False}
     with pytest.raises(CliError, match="unavailable"):
         access.run(warren, Namespace(verb="apply", broker="shop", plan=str(file), **flags))
     assert json.loads(capsys.readouterr().out) == plan | {"done": 5} | passwords
