@@ -78,6 +78,7 @@ nav:
       - guides/integrate/api.md
       - guides/integrate/prometheus.md
       - guides/integrate/command-line.md
+      - guides/integrate/ci.md
       - guides/integrate/gateway.md
   - Reference:
       - reference/limits.md

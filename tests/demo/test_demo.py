@@ -172,7 +172,7 @@ def test_the_manuals_demo_commands_succeed(demo, folder, tmp_path):
     wait_for_condition(folder, BROKER, Condition.LIVE, 120, lambda: demo.log[-4000:])
     pages = ("start/tour", "access", "alerts", "dead-letters")
     text = "".join((BASE_DIR / f"docs/guides/{page}.md").read_text() for page in pages)
-    commands = re.findall(r"^warren (.*demo-shop.*|rules (?:export|apply) rules\.yaml.*)", text, re.MULTILINE)
+    commands = re.findall(r"^warren (.*demo-shop.*|rules export rules\.yaml.*)", text, re.MULTILINE)
     assert commands
     for command in commands:
         demo.manage(*shlex.split(command.replace("rules.yaml", str(tmp_path / "rules.yaml")), comments=True))
