@@ -66,6 +66,7 @@ class PreviewOut(Schema):
     summary: str = Field(description="A summary of the total.")
     messages: int | None = Field(description="The maximum number of messages that would be deleted. Null if unknown.")
     losses: list[LossOut] = Field(description="The counts for each queue.")
+    owners: list[str] = Field(description="The teams that own the queues.")
     notes: list[str] = Field(description="Other effects.")
     undo: str = Field(description="What can be undone afterward.")
     confirmation: str = Field(description="Send this token as `confirmation` to delete no more than is listed here.")
@@ -78,6 +79,7 @@ class PreviewOut(Schema):
             summary=preview.summary,
             messages=preview.lost_message_count,
             losses=[LossOut.from_orm(loss) for loss in preview.losses],
+            owners=preview.owners,
             notes=[note for note in (*preview.notes, *preview.leftovers, preview.warning) if note],
             undo=preview.undo,
             confirmation=issue_confirmation_token(actor, preview),

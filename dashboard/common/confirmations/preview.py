@@ -7,13 +7,15 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final
 
-from brokers.core.units.plurals import format_count_with_noun, format_message_count
+from brokers.core.units.plurals import format_count_with_noun, format_message_count, pluralize
 from brokers.registry.models import Broker
+from brokers.teams.ownership import load_owners
 
 _LISTED: Final = 12
 _LISTED_IN_ERRORS: Final = 3
 # The kind of loss that deletes nothing at once: the queue drops the messages that it would have dead-lettered.
 DEAD_LETTER_ROUTE: Final = "dead-letter route"
+_OWNED_KINDS: Final = frozenset({"queue", "archive", DEAD_LETTER_ROUTE})
 
 
 class DestructiveAction(StrEnum):
@@ -82,6 +84,7 @@ class Preview:
     - `warning`: how the action affects messages that the user did not select.
     - `leftovers`: the objects that stay on the broker. Pages collapse them, so that the losses remain in view.
     - `is_explicit`: whether the request names what it deletes, so that a script needs to confirm only side effects.
+    - `queue`: the queue that the messages came from, if `losses` doesn't name it.
     """
 
     kind: DestructiveAction
@@ -97,6 +100,27 @@ class Preview:
     warning: str = ""
     leftovers: tuple[str, ...] = ()
     is_explicit: bool = False
+    queue: str = ""
+
+    @property
+    def owners(self) -> list[str]:
+        """The names of the teams that own the affected queues, or else the vhost."""
+        owners = load_owners()
+        if not owners.teams:
+            return []
+        brokers = Broker.objects.in_bulk(field_name="name")
+        places = [(loss.broker, loss.vhost, loss.name) for loss in self.losses if loss.kind in _OWNED_KINDS]
+        if self.queue:
+            places.append((self.brokers[0].name, self.vhost, self.queue))
+        teams = [owners.get_team(brokers[broker], vhost, name) for broker, vhost, name in places if broker in brokers]
+        if self.vhost and not places:
+            teams = [owners.get_vhost_ownership(broker, self.vhost).team for broker in self.brokers]
+        return sorted({team.name for team in teams if team})
+
+    @property
+    def owner_note(self) -> str:
+        owners = self.owners
+        return f"Owned by {pluralize('team', len(owners))} {', '.join(owners)}." if owners else ""
 
     @property
     def lost_message_count(self) -> int | None:

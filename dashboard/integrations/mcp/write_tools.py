@@ -52,7 +52,8 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
                 "Ask your user. "
                 f"To delete them, repeat the call with confirm={issue_confirmation_token(asker.actor, preview)}."
             )
-            return mark_as_untrusted([f"Nothing was deleted yet from {queue}. {preview.summary}", *preview.notes, ask])
+            summary = f"Nothing was deleted yet from {queue}. {preview.summary} {preview.owner_note}".strip()
+            return mark_as_untrusted([summary, *preview.notes, ask])
         done = operations.run(asker.actor, row, purge, values, Consent(confirm))
     return mark_as_untrusted([done.detail])
 
