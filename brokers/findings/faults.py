@@ -63,6 +63,10 @@ class ProblemIdentity(NamedTuple):
         return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:KEY_LENGTH]
 
     @property
+    def queue(self) -> str | None:
+        return self.name if self.kind == "queue" else None
+
+    @property
     def is_failure_group(self) -> bool:
         return self.code.startswith(FAILURE_PREFIX)
 

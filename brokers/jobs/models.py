@@ -57,6 +57,8 @@ class Job(models.Model):
     ended_ms = models.BigIntegerField(null=True)
     # The user's name when the job was created.
     by_whom = models.CharField(max_length=150, blank=True, default="")
+    # [vhost, queue, team ID] for each queue that the user may use only because that team owns it.
+    team_queues = models.JSONField(null=True)
     # The audit log entry to close when the job ends.
     audit_id = models.BigIntegerField(null=True, db_index=True)
     asked = models.CharField(max_length=6, choices=JobRequest.choices, blank=True, default=JobRequest.NOTHING)

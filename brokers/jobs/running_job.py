@@ -12,6 +12,7 @@ from django.db import DatabaseError, InterfaceError, connections, transaction
 from brokers.core import clock
 from brokers.core.leases import Lease
 from brokers.jobs.models import Job, JobRequest
+from brokers.jobs.queue_owners import describe_changed_owner
 
 logger = logging.getLogger(__name__)
 
@@ -58,6 +59,8 @@ class RunningJob:
         self.counts: dict[str, Any] = dict(job.counts)
         self.progress: dict[str, Any] = dict(job.progress)
         self.detail = ""
+        # Set if Warren canceled the job by itself.
+        self.cancel_reason = ""
         self.paced = paced or threading.Event()
         self._lease = lease
         self._ending = ending
@@ -173,3 +176,6 @@ class RunningJob:
         request = Job.objects.filter(pk=self.job.pk, claim=self._lease.token).values_list("asked", flat=True).first()
         self._lost, self._request = request is None, request or ""
         self._sync_at = clock.monotonic() + SYNC_S
+        if reason := describe_changed_owner(self.job):
+            self._request = JobRequest.CANCEL
+            self.cancel_reason = reason

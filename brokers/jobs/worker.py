@@ -105,6 +105,8 @@ def run_job(job_id: int, lease: Lease, ending: threading.Event, paced: threading
     running = RunningJob(job, lease, ending, paced)
     with running.keep_lease_alive(kind.longest_step_s):
         try:
+            if job.team_queues:
+                running.raise_if_stop_requested()
             kind.run(running)
             state = JobState.DONE
         except StopJob as stop:
@@ -112,6 +114,7 @@ def run_job(job_id: int, lease: Lease, ending: threading.Event, paced: threading
                 logger.warning("Job %s (%s) was taken over by another worker.", job_id, job.title)
                 return
             state = _STOPPED[stop.reason]
+            running.detail = f"{running.cancel_reason} {running.detail}".strip()
         except OperationalError, InterfaceError:
             raise
         except JobFailedError as error:

@@ -16,6 +16,13 @@ class TeamsConfig(AppConfig):
 
     def ready(self) -> None:
         definitions_fetched.connect(_apply_work_patterns_to_new_queues, dispatch_uid="teams")
+        importlib.import_module("brokers.jobs.queue_owners").register_owner_lookup(_find_team_id)
+
+
+def _find_team_id(broker_id: int, vhost: str, queue: str) -> int | None:
+    from brokers.teams.ownership import find_team_id  # noqa: PLC0415 - it loads NumPy
+
+    return find_team_id(broker_id, vhost, queue)
 
 
 def _apply_work_patterns_to_new_queues(broker: Any, **_: Any) -> None:

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
 
+from brokers.core.by_broker import BrokerCache
 from brokers.core.object_cache import cache_per_object
 from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
@@ -182,6 +183,23 @@ def _load_ownership_data() -> _OwnershipData:
         list_queue_patterns(teams.values()),
         {(profile.broker_id, profile.vhost, profile.name): profile for profile in QueueProfile.objects.all()},
     )
+
+
+_BROKER_NAME = Version(Broker, "name", where="id = %s")
+_current: BrokerCache[tuple[object, Owners]] = BrokerCache()
+
+
+def find_team_id(broker_id: int, vhost: str, queue: str) -> int | None:
+    """Return the ID of the team that owns a queue now. Permission checks call this for one queue after another."""
+    owners = load_owners()
+    snapshot = get_latest_snapshot(broker_id)
+    version = owners.version, snapshot and snapshot.snapshot_id
+    cached = _current.get(broker_id)
+    if cached is None or cached[0] != version:
+        cached = _current[broker_id] = version, owners
+    name = _BROKER_NAME.read(broker_id)
+    team = None if name is None else cached[1].get_team(Broker(pk=broker_id, name=name), vhost, queue)
+    return team.pk if team else None
 
 
 def get_user_team_ids(user_id: int | None) -> frozenset[int]:

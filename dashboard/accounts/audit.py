@@ -12,7 +12,7 @@ A long action continues in a job, with `done.hand_over_to_background_job(job)`. 
 import getpass
 import logging
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -26,6 +26,7 @@ from brokers.core.nul_characters import VISIBLE_NUL, replace_nul_characters
 from brokers.core.text.secret_names import is_secret_name
 from brokers.findings.models import DetectorRecord
 from brokers.jobs.models import Job, JobState
+from brokers.jobs.queue_owners import find_team_id
 from brokers.jobs.signals import job_ended
 from brokers.messages.ledger.spec import REPLAY
 from brokers.messages.ledger.state import load_state
@@ -38,7 +39,7 @@ from dashboard.accounts.audit_changes import diff_fields
 from dashboard.accounts.guards import PermissionTarget, RefusedError, describe_missing_permission, describe_missing_role
 from dashboard.accounts.models import AuditChange, AuditEntry
 from dashboard.accounts.request_info import get_client_ip_address
-from dashboard.accounts.rights import Permission, Rights, Role, Scope, get_request_rights
+from dashboard.accounts.rights import Permission, QueueName, Rights, Role, Scope, get_request_rights
 
 _LEAVES_BROKER_UNCHANGED = r"^(alert|problem|rule|team|note|annotation|message|letter)s?\."
 _MAX_DETAIL = 2000
@@ -94,6 +95,8 @@ class AuditedAction:
 
     entry_id: int
     detail: str = field(default="")
+    # The queues that the actor may use only through a team's grant. See `Job.team_queues`.
+    team_queues: list[tuple[str, str, int | None]] = field(default_factory=list)
     _job_id: int | None = field(default=None, init=False)
 
     def hand_over_to_background_job(self, job: Job) -> None:
@@ -104,7 +107,8 @@ class AuditedAction:
         with transaction.atomic():
             locked = Job.objects.select_for_update().get(pk=job.pk)
             locked.audit_id = job.audit_id = self.entry_id
-            locked.save(update_fields=["audit_id"])
+            locked.team_queues = job.team_queues = self.team_queues or None
+            locked.save(update_fields=["audit_id", "team_queues"])
             self._job_id = locked.pk
             if not locked.is_live:
                 _record_job_outcome(locked)
@@ -175,6 +179,7 @@ def act(
     permission: Permission | None = None,
     broker: Broker | None = None,
     vhost: str = "",
+    queues: Sequence[QueueName] = (),
     subject: str = "",
     intent: Mapping[str, Any] | None = None,
     also: PermissionTarget | None = None,
@@ -185,8 +190,10 @@ def act(
     - `needs`: the role that the actor must have, or None.
     - `permission`: the permission that the actor must have, or None.
     - `broker`, `vhost`: the scope of the check. If `broker` is None, the actor needs access to all brokers.
+    - `queues`: the only queues that the action uses. Without them, a team's grant isn't enough. If a team's grant is
+      needed, the action's job is canceled once a queue changes its owner.
     - `also`: a second broker or vhost to check, such as the destination of a replay.
-    - `subject`: the name of the affected object.
+    - `subject`: the name of the affected object. It defaults to the first of `queues`.
     - `intent`: JSON that describes the change. Leave secrets out, because redaction can miss them. If it names a
       destination under `to`, also include `to_broker_id` and `to_vhost`, so that the audit log can hide the destination
       from users without access to it.
@@ -202,14 +209,19 @@ def act(
     Exceptions are re-raised. Because their text may contain secrets, a failed entry stores only the exception's
     user-facing message (its `detail` attribute) or its type.
     """
-    detail = _get_permission_error(actor.rights, needs, permission, broker, vhost)
-    if not detail and also is not None:
-        detail = _get_permission_error(actor.rights, needs, permission, also.broker, also.vhost)
-    if detail:
+    names = [queue for queue in queues if isinstance(queue, str)]
+    subject = subject or next(iter(names), "")
+    team_queues = []
+    # The owners are read before the check, so that a change in between cancels the job.
+    if broker and _get_permission_error(actor.rights, needs, permission, PermissionTarget(broker, vhost)):
+        team_queues = [(vhost, name, find_team_id(broker.pk, vhost, name)) for name in names]
+    places = [PermissionTarget(broker, vhost, queue) for queue in queues or [None]] + ([also] if also else [])
+    errors = (_get_permission_error(actor.rights, needs, permission, place) for place in places)
+    if detail := next(filter(None, errors), ""):
         record_refusal(actor, action, detail, broker=broker, vhost=vhost, subject=subject, intent=intent)
         raise RefusedError(detail)
     entry = _create_entry(actor, action, broker=broker, vhost=vhost, subject=subject, intent=intent)
-    running = AuditedAction(entry.pk)
+    running = AuditedAction(entry.pk, team_queues=team_queues)
     try:
         yield running
     except BaseException as error:
@@ -267,9 +279,10 @@ def redact_secrets(value: Any) -> Any:
 
 
 def _get_permission_error(
-    rights: Rights, needs: Role | None, permission: Permission | None, broker: Broker | None, vhost: str
+    rights: Rights, needs: Role | None, permission: Permission | None, place: PermissionTarget
 ) -> str:
-    where = broker.pk if broker else None, vhost or None
+    broker, vhost = place.broker, place.vhost
+    where = broker.pk if broker else None, vhost or None, place.queue
     if needs is not None and not rights.has_role(needs, *where):
         return describe_missing_role(rights, needs, broker, vhost)
     if permission is not None and not rights.has_permission(permission, *where):

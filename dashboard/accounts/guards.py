@@ -14,18 +14,19 @@ from django.http.response import HttpResponseBase
 
 from brokers.access.models import Plan
 from brokers.registry.models import Broker
-from dashboard.accounts.rights import Permission, Rights, Role, get_request_rights
+from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Rights, Role, get_request_rights
 
 
 @dataclass(frozen=True, slots=True)
 class PermissionTarget:
-    """The vhost or broker on which a permission is required.
+    """The queue, vhost or broker on which a permission is required.
 
     An empty `vhost` means the whole broker. If `broker` is None, the permission is required on all brokers.
     """
 
     broker: Broker | None = None
     vhost: str = ""
+    queue: QueueName = None
 
 
 class RefusedError(PermissionDenied):
@@ -40,10 +41,13 @@ _DOING = {
     Permission.CLOSE: "Closing connections",
     Permission.REVEAL: "Revealing masked data",
 }
+_TEAM_ONLY = "Your role is limited to your team’s queues. Ask the owner or an administrator."
 
 
 def describe_missing_role(rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "") -> str:
     """Return an error message that names the required role and the user's current role."""
+    if broker and rights.has_role(role, broker.pk, vhost, ANY_QUEUE):
+        return _TEAM_ONLY
     where, have = _describe_broker_and_vhost(rights, broker, vhost), _describe_current_role(rights, broker, vhost)
     return f"This requires the {role.value} role {where}. {have} Ask an administrator for access."
 
@@ -52,6 +56,8 @@ def describe_missing_permission(
     rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = ""
 ) -> str:
     """Return an error message that names the required permission and explains how to get it."""
+    if broker and rights.has_permission(permission, broker.pk, vhost, ANY_QUEUE):
+        return _TEAM_ONLY
     has = rights.get_role(broker.pk if broker else None, vhost or None)
     have = "" if has == Role.OPERATOR else f"{_describe_current_role(rights, broker, vhost)} "
     doing = f"{_DOING[permission]} {_describe_broker_and_vhost(rights, broker, vhost)}"
@@ -95,24 +101,28 @@ def require_vhost_access(rights: Rights, broker: Broker, vhost: str) -> None:
         raise Http404(f"This vhost doesn't exist on {broker.name}, or you don't have access to it.")
 
 
-def require_role(rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "") -> None:
-    """Raise RefusedError (403) unless the user has the role on the given broker or vhost.
+def require_role(
+    rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "", queue: QueueName = None
+) -> None:
+    """Raise RefusedError (403) unless the user has the role on the given broker, vhost or queue.
 
     If the user can't even see the broker or vhost, raise Http404 instead. Omit `vhost` to require the role on the whole
     broker, and omit `broker` to require it on all brokers.
     """
-    if rights.has_role(role, broker.pk if broker else None, vhost or None):
+    if rights.has_role(role, broker.pk if broker else None, vhost or None, queue):
         return
     _require_broker_and_vhost_access(rights, broker, vhost)
     raise RefusedError(describe_missing_role(rights, role, broker, vhost))
 
 
-def require_permission(rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = "") -> None:
-    """Raise RefusedError (403) unless the user has the permission on the given broker or vhost.
+def require_permission(
+    rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = "", queue: QueueName = None
+) -> None:
+    """Raise RefusedError (403) unless the user has the permission on the given broker, vhost or queue.
 
     If the user can't even see the broker or vhost, raise Http404 instead.
     """
-    if rights.has_permission(permission, broker.pk if broker else None, vhost or None):
+    if rights.has_permission(permission, broker.pk if broker else None, vhost or None, queue):
         return
     _require_broker_and_vhost_access(rights, broker, vhost)
     raise RefusedError(describe_missing_permission(rights, permission, broker, vhost))

@@ -7,7 +7,7 @@ The last global administrator with a local password can't be removed, so that so
 sign-on is down.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 
 import axes.utils
@@ -16,11 +16,13 @@ from django.contrib.auth.hashers import UNUSABLE_PASSWORD_PREFIX
 from django.contrib.auth.validators import UnicodeUsernameValidator
 from django.core.exceptions import ValidationError
 from django.db import transaction
-from django.db.models import Exists, OuterRef, QuerySet
+from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from brokers.core import clock
 from brokers.registry.models import Broker, BrokerObject
+from brokers.teams.models import Team
 from dashboard.accounts.audit import ActionRefusedError
+from dashboard.accounts.grant_labels import describe_invalid_team_limit
 from dashboard.accounts.models import Grant, Invitation, Permission, Role, User
 from dashboard.accounts.passwords import generate_password
 from dashboard.accounts.rights import increment_epoch, matches_vhost_pattern
@@ -84,6 +86,7 @@ def add_member(
     broker: Broker | None = None,
     vhost_pattern: str = "",
     permissions: Iterable[Permission] = (),
+    team: Team | None = None,
 ) -> tuple[User, str]:
     """Create a member with a temporary password, and return the member and the password.
 
@@ -95,7 +98,7 @@ def add_member(
     user.set_password(password)
     user.save()
     if role is not None:
-        grant_role(user, role, broker, vhost_pattern, permissions)
+        grant_role(user, role, broker, vhost_pattern, permissions, team)
     return user, password
 
 
@@ -138,17 +141,24 @@ def remove_password(user: User, kind: User.Kind) -> None:
 
 
 def grant_role(
-    user: User, role: Role, broker: Broker | None, vhost_pattern: str = "", permissions: Iterable[Permission] = ()
+    user: User,
+    role: Role,
+    broker: Broker | None,
+    vhost_pattern: str = "",
+    permissions: Iterable[Permission] = (),
+    team: Team | None = None,
 ) -> Grant:
     """Give a user a role on a broker or its vhosts, or on all brokers if `broker` is None.
 
-    This replaces the user's existing role for the same scope, unless that role comes from a single sign-on group. The
-    `permissions` apply only to the operator role. Raises LastAdministratorError if this would demote the last
-    administrator.
+    This replaces the user's existing role for the same broker and vhosts, unless that role comes from a single sign-on
+    group, or both are limited to different teams. The `permissions` and `team` apply only to the operator role. Raises
+    LastAdministratorError if this would demote the last administrator.
     """
     with _protect_last_administrator(f"{user.username} is the last administrator of all brokers."):
         rows = Grant.objects.filter(user=user, broker=broker, vhost_pattern=vhost_pattern, group="")
-        row = rows.first() or Grant(user=user, broker=broker, vhost_pattern=vhost_pattern)
+        if team:
+            rows = rows.filter(Q(team=None) | Q(team=team))
+        row = rows.filter(team=team).first() or Grant(user=user, broker=broker, vhost_pattern=vhost_pattern, team=team)
         row.role = role.value
         row.extra_permissions = frozenset(permissions if role == Role.OPERATOR else ())
         row.save()
@@ -156,12 +166,14 @@ def grant_role(
     return row
 
 
-def set_permissions(row: Grant, permissions: Iterable[Permission]) -> None:
+def set_permissions(row: Grant, permissions: Collection[Permission]) -> None:
     """Set the optional permissions, such as purging, on a grant of the operator role.
 
     Raises ActionRefusedError if the grant has since been deleted or changed to another role.
     """
     _refuse_if_role_comes_from_group(row)
+    if row.team_id and (error := describe_invalid_team_limit(row.role, permissions)):
+        raise ActionRefusedError(error)
     with transaction.atomic():
         fresh = Grant.objects.select_for_update().filter(pk=row.pk, role=Role.OPERATOR).first()
         if fresh is None:

@@ -8,6 +8,7 @@ from django.db import models
 
 from brokers.core import clock
 from brokers.registry.models import Broker
+from brokers.teams.models import Team
 
 
 class Role(models.TextChoices):
@@ -102,7 +103,8 @@ class Grant(models.Model):
     """Gives a user a role on all brokers, on one broker, or on some of a broker's vhosts.
 
     `vhost_pattern` selects the vhosts. It is a case-sensitive glob that must match the whole name. If it is empty, the
-    role applies to the whole broker.
+    role applies to the whole broker. With a `team`, the user is an operator of that team's queues, and a viewer of the
+    rest.
 
     The `may_…` fields enable optional permissions, and have an effect only if the role is operator.
     """
@@ -111,6 +113,7 @@ class Grant(models.Model):
     role = models.CharField(max_length=13, choices=Role.choices)
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, null=True, blank=True, related_name="grants")
     vhost_pattern = models.CharField(max_length=255, blank=True, default="")
+    team = models.ForeignKey(Team, on_delete=models.CASCADE, null=True, blank=True, related_name="grants")
     may_peek = models.BooleanField(default=False, db_default=False, db_column="may_look")
     may_replay = models.BooleanField(default=False, db_default=False)
     may_purge = models.BooleanField(default=False, db_default=False)
@@ -144,7 +147,7 @@ class ApiToken(models.Model):
     """A user's API token. Only a hash and the first few characters (`prefix`, for display) are stored.
 
     A token has its owner's permissions, but never more than `role` allows. If `broker` is set, the token works only for
-    that broker.
+    that broker. If `team` is set, the token is at most an operator of that team's queues, and a viewer of the rest.
     """
 
     user = models.ForeignKey(User, on_delete=models.CASCADE, related_name="api_tokens")
@@ -158,6 +161,7 @@ class ApiToken(models.Model):
         max_length=13, choices=Role.choices, default=Role.ADMINISTRATOR, db_default=Role.ADMINISTRATOR.value
     )
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, null=True, related_name="api_tokens")
+    team = models.ForeignKey(Team, on_delete=models.CASCADE, null=True, related_name="api_tokens")
     # Whether an AI assistant may use the token to replay and purge messages, if the owner has those permissions.
     assistants_act = models.BooleanField(default=False, db_default=False)
     # Whether gateway requests may destroy messages as a side effect. RabbitMQ's tools can't confirm a single request.
@@ -172,9 +176,10 @@ class ApiToken(models.Model):
         """A description of the token's restrictions, such as `read-only on shop`. Empty if it has none."""
         most = {Role.VIEWER.value: "read-only", Role.OPERATOR.value: "up to operator"}.get(self.role, "")
         scope = f"{most or 'all permissions'} on {self.broker.name}" if self.broker else most
+        team = f"queues of team {self.team.name}" if self.team else ""
         assistants = "AI assistant actions allowed" if self.assistants_act else ""
         loss = "gateway message loss allowed" if self.allow_message_loss else ""
-        return ", ".join(filter(None, (scope, assistants, loss)))
+        return ", ".join(filter(None, (scope, team, assistants, loss)))
 
 
 class Invitation(models.Model):

@@ -5,7 +5,7 @@ from typing import Final, TypedDict
 
 from brokers.rabbitmq.operations.operation import Operation, RequiredPermission
 from brokers.rabbitmq.operations.table import OPERATIONS
-from dashboard.accounts.rights import Permission, Rights, Role
+from dashboard.accounts.rights import Permission, QueueName, Rights, Role
 
 _PERMISSIONS: Final = {RequiredPermission.PURGE: Permission.PURGE, RequiredPermission.CLOSE: Permission.CLOSE}
 
@@ -23,8 +23,10 @@ def get_requirements(operation: Operation) -> Requirements:
     return {"needs": None if permission else Role.ADMINISTRATOR, "permission": permission}
 
 
-def can_run_operation(rights: Rights, operation: Operation, broker_id: int, vhost: str = "") -> bool:
-    """Return whether the user may run the operation in the vhost.
+def can_run_operation(
+    rights: Rights, operation: Operation, broker_id: int, vhost: str = "", name: QueueName = None
+) -> bool:
+    """Return whether the user may run the operation in the vhost, on the object with this `name`.
 
     If `vhost` is empty, the user must be allowed to run it on the whole broker.
     """
@@ -32,14 +34,16 @@ def can_run_operation(rights: Rights, operation: Operation, broker_id: int, vhos
     if operation.right is RequiredPermission.MANAGE_BROKER:
         vhost = ""
     if permission is not None:
-        return rights.has_permission(permission, broker_id, vhost or None)
+        return rights.has_permission(permission, broker_id, vhost or None, name if operation.kind == "queue" else None)
     return rights.has_role(Role.ADMINISTRATOR, broker_id, vhost or None)
 
 
-def list_allowed_operations(rights: Rights, broker_id: int, vhost: str, names: Iterable[str]) -> tuple[Operation, ...]:
-    """Return the operations listed in `names` that the user may run in the vhost."""
+def list_allowed_operations(
+    rights: Rights, broker_id: int, vhost: str, queue: str, names: Iterable[str]
+) -> tuple[Operation, ...]:
+    """Return the operations listed in `names` that the user may run on the queue."""
     return tuple(
         operation
         for operation in map(OPERATIONS.__getitem__, names)
-        if can_run_operation(rights, operation, broker_id, vhost)
+        if can_run_operation(rights, operation, broker_id, vhost, queue)
     )

@@ -35,8 +35,8 @@ def load_principals(broker_id: int) -> list[Principal]:
     """Return each active account with a role on the broker, followed by its unexpired tokens."""
     grants = Grant.objects.filter(Q(broker=None) | Q(broker_id=broker_id))
     users = User.objects.filter(is_active=True, pk__in=grants.values("user")).prefetch_related(
-        Prefetch("grants", grants.select_related("broker").order_by("pk")),
-        Prefetch("api_tokens", ApiToken.objects.select_related("broker").order_by("name", "pk")),
+        Prefetch("grants", grants.select_related("broker", "team").order_by("pk")),
+        Prefetch("api_tokens", ApiToken.objects.select_related("broker", "team").order_by("name", "pk")),
     )
     principals = []
     for user in users.order_by("username"):

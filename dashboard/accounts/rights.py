@@ -12,22 +12,30 @@ one character outside the set. To match `[`, `*` or `?` literally, put it in bra
 
 An operator's grant can include extra permissions, such as purging queues or closing connections (see `Permission`).
 These apply only in the grant's scope. Administrators always have all of them, and viewers have none.
+
+An operator's grant can be limited to a team. It counts as a viewer's grant, unless a check names a queue that the team
+owns. So a check that names no queue refuses.
 """
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from fnmatch import fnmatchcase
 from functools import cached_property
+from typing import Final
 
 from django.contrib.auth.models import AnonymousUser
 from django.db.models import F
 from django.http import HttpRequest
 
+from brokers.jobs.queue_owners import find_team_id
 from dashboard.accounts.models import ApiToken, Grant, Permission, RightsEpoch, Role, User
 
 __all__ = [
+    "ANY_QUEUE",
     "NOBODY",
     "Permission",
+    "QueueName",
     "Rights",
     "Role",
     "Scope",
@@ -38,6 +46,15 @@ __all__ = [
     "load_rights",
     "matches_vhost_pattern",
 ]
+
+
+class _AnyQueue(Enum):
+    ANY = auto()
+
+
+# Asks whether there could be a queue on which the user is allowed. The caller must then check each queue that it uses.
+ANY_QUEUE: Final = _AnyQueue.ANY
+type QueueName = str | _AnyQueue | None
 
 
 def matches_vhost_pattern(pattern: str, vhost: str) -> bool:
@@ -51,12 +68,30 @@ class Scope:
 
     - `broker_id` is None if the role applies to all brokers.
     - `extra_permissions` holds an operator's optional permissions. Call `has_permission` instead of reading it.
+    - With a `team_id`, `role` is viewer, and `on_team_queues` applies to the queues of that team.
+    - `is_limited` is also true if a token has removed what the team's grant allowed.
     """
 
     role: Role
     broker_id: int | None = None
     vhost_pattern: str = ""
     extra_permissions: frozenset[Permission] = frozenset()
+    team_id: int | None = None
+    is_limited: bool = False
+
+    @property
+    def on_team_queues(self) -> Scope:
+        """The scope that applies to a queue of the team. A scope without a team is the same for all queues."""
+        return replace(self, role=Role.OPERATOR, team_id=None, is_limited=False) if self.team_id else self
+
+    def limit_to_team(self, team_id: int | None) -> Scope:
+        """Return this scope as a viewer's, except on a team's queues. Connections have no owner."""
+        if team_id is None or team_id == self.team_id:
+            return self
+        if self.role < Role.OPERATOR:
+            return Scope(Role.VIEWER, self.broker_id, self.vhost_pattern, is_limited=True)
+        permissions = frozenset(filter(self.has_permission, Permission)) - {Permission.CLOSE}
+        return Scope(Role.VIEWER, self.broker_id, self.vhost_pattern, permissions, team_id, is_limited=True)
 
     @property
     def covers_all_brokers(self) -> bool:
@@ -88,7 +123,7 @@ class Scope:
 class Rights:
     """A user's permissions, derived from the roles granted to them. An anonymous user has none.
 
-    Instances are hashable and never query the database.
+    Instances are hashable. Only a check of a queue against a team's grant can query the database.
 
     `only_broker_id` is set if the user authenticated with an API token that is limited to one broker. Code that shows
     data without checking a role, such as the user's own audit log entries, must apply this limit itself.
@@ -99,21 +134,53 @@ class Rights:
     scopes: frozenset[Scope] = frozenset()
     only_broker_id: int | None = None
 
-    def has_role(self, role: Role, broker_id: int | None = None, vhost: str | None = None) -> bool:
+    def has_role(
+        self, role: Role, broker_id: int | None = None, vhost: str | None = None, queue: QueueName = None
+    ) -> bool:
         """Return whether the user has `role` or a higher role in the given scope.
 
         - With `broker_id` and `vhost`, the role must apply to that vhost. A role on the whole broker also counts.
         - With only `broker_id`, the role must apply to the whole broker.
         - With neither, the role must apply to all brokers. Warren's own settings require this.
+        - With a `queue` too, a grant of the team that owns the queue also counts.
         """
-        return any(scope.role >= role and scope.covers(broker_id, vhost) for scope in self.scopes)
+        return self._is_allowed(lambda scope: scope.role >= role, broker_id, vhost, queue)
 
-    def has_permission(self, permission: Permission, broker_id: int | None = None, vhost: str | None = None) -> bool:
-        """Return whether the user has `permission` on the given vhost.
+    def has_permission(
+        self, permission: Permission, broker_id: int | None = None, vhost: str | None = None, queue: QueueName = None
+    ) -> bool:
+        """Return whether the user has `permission` on the given queue.
 
-        Omit `vhost` to check the whole broker. Omit `broker_id` too to check all brokers.
+        Omit `queue` to check the whole vhost, `vhost` too for the whole broker, and `broker_id` too for all brokers.
         """
-        return any(scope.has_permission(permission) and scope.covers(broker_id, vhost) for scope in self.scopes)
+        return self._is_allowed(lambda scope: scope.has_permission(permission), broker_id, vhost, queue)
+
+    def can_see_message_ids(self, broker_id: int | None, vhost: str, queue: str) -> bool:
+        """Return whether the user may see the IDs and routing keys of a queue's replayed messages, as viewers may."""
+        return self._is_allowed(lambda scope: not scope.is_limited, broker_id, vhost, queue)
+
+    def get_team_limit(self, permission: Permission, broker_id: int | None, vhost: str) -> tuple[int, ...] | None:
+        """Return the teams to whose queues a permission is limited in a vhost, or None if it has no limit."""
+        if self.has_permission(permission, broker_id, vhost or None):
+            return None
+        return self._list_teams(lambda scope: scope.has_permission(permission), broker_id, vhost)
+
+    def _is_allowed(
+        self, counts: Callable[[Scope], bool], broker_id: int | None, vhost: str | None, queue: QueueName
+    ) -> bool:
+        if any(counts(scope) and scope.covers(broker_id, vhost) for scope in self.scopes):
+            return True
+        if not (broker_id and vhost and queue and (teams := self._list_teams(counts, broker_id, vhost))):
+            return False
+        return queue is ANY_QUEUE or find_team_id(broker_id, vhost, queue) in teams
+
+    def _list_teams(self, counts: Callable[[Scope], bool], broker_id: int | None, vhost: str) -> tuple[int, ...]:
+        teams = {
+            scope.team_id
+            for scope in self.scopes
+            if scope.team_id and counts(scope.on_team_queues) and scope.covers(broker_id, vhost)
+        }
+        return tuple(sorted(teams))
 
     def get_role(self, broker_id: int | None = None, vhost: str | None = None) -> Role | None:
         """Return the user's highest role on the given vhost, or None if they have no role there.
@@ -147,14 +214,7 @@ class Rights:
 
         Use it to check many vhosts, because it is faster than calling `has_role` for each one.
         """
-        return self._build_vhost_predicate(broker_id, lambda scope: scope.role >= role)
-
-    def build_vhost_predicate_for_permission(self, broker_id: int, permission: Permission) -> Callable[[str], bool]:
-        """Return a function that takes a vhost name and checks whether the user has `permission` there."""
-        return self._build_vhost_predicate(broker_id, lambda scope: scope.has_permission(permission))
-
-    def _build_vhost_predicate(self, broker_id: int, counts: Callable[[Scope], bool]) -> Callable[[str], bool]:
-        scopes = [scope for scope in self.scopes if counts(scope)]
+        scopes = [scope for scope in self.scopes if scope.role >= role]
         if any(scope.covers(broker_id, None) for scope in scopes):
             return lambda _vhost: True
         patterns = sorted(
@@ -166,27 +226,19 @@ class Rights:
         """Return the IDs of the brokers that the user can see, in the given order."""
         return [broker_id for broker_id in all_ids if self.can_see_broker(broker_id)]
 
-    def restrict_to_role(self, role: Role, broker_id: int | None = None) -> Rights:
-        """Return a copy of these permissions with no role higher than `role`, optionally limited to one broker.
+    def restrict_to_role(self, role: Role, broker_id: int | None = None, team_id: int | None = None) -> Rights:
+        """Return a copy of these permissions with no role higher than `role`, optionally for one broker or team.
 
         An administrator who is lowered to operator gets every permission that an operator can have.
         """
-        return replace(
-            self,
-            only_broker_id=self.only_broker_id or broker_id,
-            scopes=frozenset(
-                replace(
-                    scope,
-                    role=min(scope.role, role),
-                    broker_id=broker_id or scope.broker_id,
-                    extra_permissions=frozenset(
-                        permission for permission in Permission if scope.has_permission(permission)
-                    ),
-                )
-                for scope in self.scopes
-                if broker_id is None or scope.broker_id in {None, broker_id}
-            ),
-        )
+        scopes = set()
+        for scope in self.scopes:
+            if broker_id is None or scope.broker_id in {None, broker_id}:
+                full = scope.on_team_queues
+                permissions = frozenset(filter(full.has_permission, Permission))
+                lowered = Scope(min(full.role, role), broker_id or scope.broker_id, scope.vhost_pattern, permissions)
+                scopes.add(lowered.limit_to_team(scope.team_id).limit_to_team(team_id))
+        return replace(self, only_broker_id=self.only_broker_id or broker_id, scopes=frozenset(scopes))
 
     @property
     def has_any_grant(self) -> bool:
@@ -222,10 +274,13 @@ def load_rights(user: User | AnonymousUser) -> Rights:
 def build_rights(user: User, grants: Iterable[Grant], token: ApiToken | None) -> Rights:
     """Return the permissions that grants give to a user, within the limits of `token`."""
     scopes = frozenset(
-        Scope(Role(grant.role), grant.broker_id, grant.vhost_pattern, grant.extra_permissions) for grant in grants
+        Scope(Role(grant.role), grant.broker_id, grant.vhost_pattern, grant.extra_permissions).limit_to_team(
+            grant.team_id
+        )
+        for grant in grants
     )
     rights = Rights(user_id=user.pk, username=user.username, scopes=scopes)
-    return rights if token is None else rights.restrict_to_role(Role(token.role), token.broker_id)
+    return rights if token is None else rights.restrict_to_role(Role(token.role), token.broker_id, token.team_id)
 
 
 def get_request_rights(request: HttpRequest) -> Rights:

@@ -8,6 +8,7 @@ from django.db.models import Q
 
 from brokers.core import clock
 from brokers.registry.models import Broker
+from brokers.teams.models import Team
 from dashboard.accounts.models import ApiToken, Role, User
 
 SCHEME = "wrn_"
@@ -25,6 +26,7 @@ def create_token(
     expires: datetime | None = None,
     role: Role = Role.ADMINISTRATOR,
     broker: Broker | None = None,
+    team: Team | None = None,
     *,
     assistants_act: bool = False,
     allow_message_loss: bool = False,
@@ -32,8 +34,8 @@ def create_token(
     """Create an API token, and return its secret and its database row.
 
     The secret is `wrn_` followed by 32 random bytes in URL-safe base64, and is never stored in full. The token has the
-    user's permissions, but no role higher than `role`. If `broker` is given, the token works only for that broker. If
-    `expires` is None, it never expires.
+    user's permissions, but no role higher than `role`. `broker` and `team` limit it further. If `expires` is None, it
+    never expires.
     """
     text = SCHEME + secrets.token_urlsafe(32)
     row = ApiToken.objects.create(
@@ -44,6 +46,7 @@ def create_token(
         expires_at=expires,
         role=role.value,
         broker=broker,
+        team=team,
         assistants_act=assistants_act,
         allow_message_loss=allow_message_loss,
     )
@@ -60,6 +63,7 @@ def build_token_audit_details(
     expires: datetime | None,
     role: Role,
     broker: Broker | None,
+    team: Team | None = None,
     *,
     assistants_act: bool = False,
     allow_message_loss: bool = False,
@@ -70,6 +74,7 @@ def build_token_audit_details(
         "expires": expires.isoformat() if expires else None,
         "role_limit": None if role == Role.ADMINISTRATOR else role.value,
         "broker": broker.name if broker else None,
+        "team": team.name if team else None,
         "assistants_act": assistants_act,
         "allow_message_loss": allow_message_loss,
     }

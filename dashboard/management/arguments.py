@@ -163,6 +163,7 @@ def _add_token_arguments(parser: ArgumentParser) -> None:
         help="the token's highest role (viewer is read-only); a token never has more permissions than its owner",
     )
     create.add_argument("--broker", help="limit the token to this broker")
+    create.add_argument("--team", help="limit the token to this team's queues")
     create.add_argument(
         "--allow-message-loss",
         action="store_true",
@@ -188,6 +189,7 @@ def _add_user_arguments(parser: ArgumentParser) -> None:
         granting.add_argument(
             "--vhosts", default="", help="a pattern that matches the whole vhost name, such as tenant-*"
         )
+        granting.add_argument("--team", help="limit an operator to this team's queues")
         granting.add_argument(
             "--may",
             default="",

@@ -9,6 +9,7 @@ from django.core.management.base import CommandError
 from django.db import OperationalError, ProgrammingError, connection
 
 from brokers.registry.models import Broker
+from brokers.teams.models import Team
 from dashboard.accounts.models import User
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.config.keys.required import WrongKeysError, verify_and_record_keys
@@ -88,6 +89,14 @@ def describe_current_installation() -> str:
 
 def _describe_database() -> str:
     return describe_database_settings(connection.settings_dict)
+
+
+def find_team_by_name(name: str | None) -> Team | None:
+    """Return None without a name. Raises CommandError if there is no such team."""
+    team = Team.objects.filter(name__iexact=name).first() if name else None
+    if name is not None and team is None:
+        raise CommandError(f"There is no team named {name}.")
+    return team
 
 
 def get_broker_by_name(name: str) -> Broker:

@@ -380,5 +380,6 @@ def describe_roles(rights: Rights, names: dict[int, str]) -> str:
     scopes = [scope for scope in rights.scopes if scope.broker_id in names]
     if len(scopes) == 1:
         scope = scopes[0]
-        return f"{scope.role.value} on {describe_scope(names[scope.broker_id or 0], scope.vhost_pattern)}"
+        role = "team operator" if scope.team_id else scope.role.value
+        return f"{role} on {describe_scope(names[scope.broker_id or 0], scope.vhost_pattern)}"
     return f"{len(scopes)} roles" if scopes else "no roles"

@@ -27,7 +27,16 @@ SCOPES = {
 # What a refused request may write. An audit log entry also marks the detectors as due.
 BOOKKEEPING = {"accounts_auditentry", "accounts_apitoken", "django_session", "problems_detectorrecord"}
 # MCP tools, a tap's event stream, forms and bulk actions report a refusal in their text instead of the status.
-REFUSAL = re.compile(r"requires the \w+ role|Select at least one row that you have permission to change")
+REFUSAL = re.compile(
+    r"requires the \w+ role|one row that you have permission to change|limited to (?:your|a) team’s queues"
+)
+# These need a real broker to refuse a team's member. See tests/teams/test_team_routes.py.
+CHECKS_ROUTE_FIRST = re.compile(r"publish(/file)?$")
+ON_PROBLEM = re.compile(r"/problems/|/incidents/|/queue/expect|alerts/\*/acknowledge")
+# Erasing a message covers its vhost. Another member started the stored jobs, which have no limit to a team.
+BEYOND_ONE_QUEUE = re.compile(
+    r"(dead-letters|messages)/erase|/jobs/|publish/file/|replays/\*/(settle|resume|disable|doesnt)|do: resume"
+)
 
 
 def add_members(site: Site, requirement: str) -> tuple[Member, dict[str, Member]]:
@@ -45,7 +54,10 @@ def add_members(site: Site, requirement: str) -> tuple[Member, dict[str, Member]
             # These members can view everything, so that a check for visibility can't hide a missing one for the role.
             lacking[f"more than {pattern!r}"] = [(Role.ADMINISTRATOR, pattern, everything), (Role.VIEWER, None, set())]
     exact = site.add_member((role, vhosts, permissions))
-    return exact, {name: site.add_member(*grants) for name, grants in lacking.items()}
+    members = {name: site.add_member(*grants) for name, grants in lacking.items()}
+    if role > Role.VIEWER:
+        members["the queue's team"] = site.add_team_member(owns_queue=False)
+    return exact, members
 
 
 def is_refused(response: Response) -> bool:
@@ -69,11 +81,33 @@ def test_actions_require_exactly_their_permissions(site: Site, requirement: str,
         if is_refused(response) or response.status in {401, 405, 500}:
             faults.append(f"{action} failed with all that it requires: {response.status} {response.text[-200:]}")
         for missing, member in lacking.items():
+            if missing == "the queue's team" and CHECKS_ROUTE_FIRST.search(request.path):
+                continue
             response = site.send(member, request)
             if not is_refused(response):
                 faults.append(f"{action} was not refused without {missing}: {response.status} {response.text[-200:]}")
             if changed := response.changed_tables - BOOKKEEPING:
                 faults.append(f"{action} changed {changed} without {missing}")
+    assert not faults, "\n".join(faults)
+
+
+@pytest.mark.parametrize("requirement", [name for name in ACTIONS if name.startswith(("operator", "administrator"))])
+def test_team_member_changes_only_messages_and_problems(site: Site, requirement: str, monkeypatch) -> None:
+    monkeypatch.setattr("django.template.backends.django.Template.render", render_form_errors)
+    member = site.add_team_member(owns_queue=True)
+    is_on_messages = requirement.startswith("operator of the vhost:") and "close" not in requirement
+    faults = []
+    for request in ACTIONS[requirement]:
+        is_on_problem = requirement == "operator of the vhost" and ON_PROBLEM.search(request.path)
+        is_expected = (
+            is_on_messages and not BEYOND_ONE_QUEUE.search(f"{request.path} {request.data}")
+        ) or is_on_problem
+        response = site.send(member, request)
+        was_refused = is_refused(response) or "already had an owner" in response.text
+        if was_refused == bool(is_expected) or response.status == 500:
+            faults.append(f"{request.method} {request.path}: {response.status} {response.text[-200:]}")
+        if not is_expected and (changed := response.changed_tables - BOOKKEEPING):
+            faults.append(f"{request.method} {request.path} changed {changed}")
     assert not faults, "\n".join(faults)
 
 

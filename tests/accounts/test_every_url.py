@@ -58,6 +58,8 @@ QUERIES = {
     r"": _QUEUE,
 }
 CHANGES = [one for requests in ACTIONS.values() for one in requests]
+# The stored message's body, also in base64, its routing key and its ID.
+CONTENT = re.compile(r"classified body|Y2xhc3NpZmllZCBib2R5|classified-(key|id)")
 HIDDEN = (VHOST, "classified", str(COUNT), f"{COUNT:,}")
 
 
@@ -104,6 +106,34 @@ def test_administrator_of_another_vhost_sees_no_hidden_data(site: Site, kind: st
     reads = list_reads() + [one._replace(data="") for one in list_reads() if VHOST in one.data]
     leaks = find_leaks(site, member, reads if kind == "reads" else CHANGES, HIDDEN)
     assert not leaks, "\n".join(leaks)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["reads", "changes"])
+def test_member_of_another_team_sees_no_messages(site: Site, kind: str) -> None:
+    member = site.add_team_member(owns_queue=False)
+    reads = list_reads() + [one._replace(data="") for one in list_reads() if VHOST in one.data]
+    # A stored message must not open through the name of the member's own queue.
+    own = "name: neighbor, queue: neighbor, letter: $inbox, archived: $inbox, undo_of: $replays, last: $copy"
+    requests = reads if kind == "reads" else CHANGES
+    requests = requests + [
+        one._replace(data=f"{one.data[:-1].rstrip(', ')}, {own}}}") for one in requests if QUEUE in one.data
+    ]
+    leaks = [
+        f"{request.method} {response.sent}: {response.status}"
+        for request in requests
+        if (response := site.send(member, request)).status == 500 or CONTENT.search(response.text)
+    ]
+    assert not leaks, "\n".join(leaks)
+
+
+@pytest.mark.slow
+def test_team_member_reads_own_messages_wherever_an_operator_does(site: Site) -> None:
+    operator = site.add_member((Role.OPERATOR, "", set(Permission)))
+    pages = [request for request in list_reads() if CONTENT.search(site.send(operator, request).text)]
+    member = site.add_team_member(owns_queue=True)
+    assert len(pages) > 10
+    assert [request.path for request in pages if not CONTENT.search(site.send(member, request).text)] == []
 
 
 @pytest.mark.slow

@@ -118,6 +118,11 @@ class Silence(SelectsNames):
         return frozenset(self.names or filter(None, [self.name or self.selection.only_name]))
 
     @property
+    def queues(self) -> list[str]:
+        """The only queues that the silence covers. Empty if it selects by patterns, or another kind of object."""
+        return sorted(self.exact_names) if self.kind in {"", "queue"} else []
+
+    @property
     def target(self) -> Target:
         return self.kind, self.vhost, self.name, self.fault
 

@@ -165,6 +165,8 @@ class _Options:
     keeps_length_limits: bool = False
     # Keyed by target queue. These override the saved answers.
     retry_answers: Mapping[str, RetryAnswer] = {}
+    # If set, a message is held back unless these teams own every queue that it would reach.
+    target_teams: tuple[int, ...] | None = None
 
 
 class Spec(_Options, msgspec.Struct, frozen=True, omit_defaults=True, tag_field="kind"):
@@ -251,6 +253,7 @@ class ReplaySpec(Spec, frozen=True, tag="replay"):
     max_backlog: int | None = None
     keeps_length_limits: bool = False
     retry_answers: Mapping[str, RetryAnswer] = {}
+    target_teams: tuple[int, ...] | None = None
     hold_after: int = HOLD_AFTER
     # Keyed by path. See `header_edits`.
     header_edits: Mapping[str, HeaderAction] = {}

@@ -29,6 +29,10 @@ class TapTarget:
     kind: Literal["queue", "exchange"]
     name: str
 
+    @property
+    def queue(self) -> str | None:
+        return self.name if self.kind == "queue" else None
+
 
 class FirehoseFilter:
     """Selects one queue's or exchange's messages from the copies of a whole vhost."""

@@ -21,7 +21,7 @@ from dashboard.access.queries.visible_permissions import VisibleAccess
 from dashboard.accounts.models import User
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.principals import Principal, load_principals
-from dashboard.accounts.rights import Permission, Rights, Role
+from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Rights, Role
 
 MEMBERS_HIDDEN: Final = (
     "Warren’s members, service accounts and API tokens may also have access, but aren’t listed. "
@@ -48,6 +48,7 @@ class Action:
     operation: str
     vhosts: Sequence[str]
     is_certain: bool = True
+    queue: QueueName = ANY_QUEUE
 
 
 class AllowedPrincipal(msgspec.Struct, frozen=True):
@@ -98,7 +99,7 @@ def check_access_through_warren(
         user = find_management_user(broker, visible.index.access.users, question.operation)
         allowed = decide(visible.index, msgspec.structs.replace(question, user=user)) if user else None
         vhosts = () if allowed is False else (question.vhost,)
-        actions.append(Action(label, question.operation, vhosts, allowed is not None))
+        actions.append(Action(label, question.operation, vhosts, allowed is not None, question.queue or ANY_QUEUE))
     return build_warren_access(broker, actions, load_principals(broker.pk) if principals is None else principals)
 
 
@@ -155,6 +156,6 @@ def _is_allowed(rights: Rights, action: Action, broker_id: int) -> bool:
     if action.operation == EDIT_PERMISSIONS:
         return rights.has_role(Role.ADMINISTRATOR, broker_id)
     if permissions := _MESSAGE_PERMISSIONS.get(action.operation):
-        return any(rights.has_permission(permission, broker_id, vhost) for permission in permissions)
+        return any(rights.has_permission(permission, broker_id, vhost, action.queue) for permission in permissions)
     name = _BINDING_OPERATIONS.get(action.operation.partition(".")[2], action.operation)
-    return can_run_operation(rights, OPERATIONS[name], broker_id, vhost)
+    return can_run_operation(rights, OPERATIONS[name], broker_id, vhost, action.queue)

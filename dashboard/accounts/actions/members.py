@@ -13,6 +13,7 @@ from enum import StrEnum
 from django.db import transaction
 
 from brokers.registry.models import Broker
+from brokers.teams.models import Team
 from dashboard.accounts import invitations, members, tokens
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.grant_labels import describe_grant, describe_role
@@ -34,6 +35,7 @@ def add_member(
     broker: Broker | None,
     vhost_pattern: str = "",
     permissions: Collection[Permission] = (),
+    team: Team | None = None,
     *,
     credential: Credential = Credential.PASSWORD,
     audited_on: Broker | None = None,
@@ -43,18 +45,18 @@ def add_member(
     Depending on `credential`, the secret is a temporary password, an invitation token, or "" for a service account. If
     `audited_on` is given, the action is authorized and logged as an action on that broker.
     """
-    words = describe_role(role, broker, vhost_pattern, permissions) if role else None
+    words = describe_role(role, broker, vhost_pattern, permissions, team) if role else None
     intent = {"grant": words} | ({} if credential == Credential.PASSWORD else {"type": credential.value})
     with (
         act(actor, "user.add", needs=Role.ADMINISTRATOR, broker=audited_on, subject=username, intent=intent),
         transaction.atomic(),
     ):
         if credential == Credential.PASSWORD:
-            return members.add_member(username, role, broker, vhost_pattern, permissions)
+            return members.add_member(username, role, broker, vhost_pattern, permissions, team)
         is_service = credential == Credential.SERVICE
         user = members.create_user(username, User.Kind.SERVICE if is_service else User.Kind.LOCAL)
         if role:
-            members.grant_role(user, role, broker, vhost_pattern, permissions)
+            members.grant_role(user, role, broker, vhost_pattern, permissions, team)
         return user, "" if is_service else invitations.create_invitation(user)
 
 
@@ -71,20 +73,21 @@ def grant_role(
     broker: Broker | None,
     vhost_pattern: str = "",
     permissions: Collection[Permission] = (),
+    team: Team | None = None,
 ) -> Grant:
     """Give a member a role on all brokers, on one broker, or on the vhosts that match a pattern.
 
     This replaces any role that the member already has for the same broker and pattern.
     """
     with _audit_grant_change(
-        actor, "user.grant", member, broker, describe_role(role, broker, vhost_pattern, permissions)
+        actor, "user.grant", member, broker, describe_role(role, broker, vhost_pattern, permissions, team)
     ):
-        return members.grant_role(member, role, broker, vhost_pattern, permissions)
+        return members.grant_role(member, role, broker, vhost_pattern, permissions, team)
 
 
 def set_grant_permissions(actor: Actor, row: Grant, permissions: Collection[Permission]) -> str:
     """Set the extra permissions that come with a member's operator role. Return a description of the updated role."""
-    words = describe_role(Role(row.role), row.broker, row.vhost_pattern, permissions)
+    words = describe_role(Role(row.role), row.broker, row.vhost_pattern, permissions, row.team)
     with _audit_grant_change(actor, "user.grant", row.user, row.broker, words):
         members.set_permissions(row, permissions)
     return words
@@ -135,13 +138,14 @@ def create_service_token(
     expires: datetime | None,
     role: Role,
     broker: Broker | None,
+    team: Team | None = None,
     *,
     assistants_act: bool,
     allow_message_loss: bool,
 ) -> tuple[str, ApiToken]:
     """Create an API token for a service account, and return the plaintext token and its record."""
     options = {"assistants_act": assistants_act, "allow_message_loss": allow_message_loss}
-    intent = tokens.build_token_audit_details(name, expires, role, broker, **options)
+    intent = tokens.build_token_audit_details(name, expires, role, broker, team, **options)
     with act(actor, "user.api_token.create", needs=Role.ADMINISTRATOR, subject=account.username, intent=intent) as done:
         if account.kind != User.Kind.SERVICE:
             raise ActionRefusedError("You can create tokens only for service accounts. Other members create their own.")
@@ -149,7 +153,7 @@ def create_service_token(
             raise ActionRefusedError("Activate this service account before you create a token.")
         if account.api_tokens.count() >= tokens.MAX_PER_MEMBER:
             raise ActionRefusedError(f"A member can have up to {tokens.MAX_PER_MEMBER} tokens. Revoke one first.")
-        text, row = tokens.create_token(account, name, expires, role, broker, **options)
+        text, row = tokens.create_token(account, name, expires, role, broker, team, **options)
         done.detail = f"The token starts with {row.prefix}."
     return text, row
 

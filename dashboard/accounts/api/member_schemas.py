@@ -7,12 +7,14 @@ from ninja import Schema
 from pydantic import AfterValidator, Field, WithJsonSchema
 
 from brokers.registry.models import Broker
+from brokers.teams.models import Team
 from dashboard.accounts.api.broker_names import SentBrokerId
 from dashboard.accounts.api.tokens import Token
+from dashboard.accounts.grant_labels import describe_invalid_team_limit
 from dashboard.accounts.models import Grant, Permission, Role, User
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.quantities import Days
-from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
+from dashboard.core.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 
 
 def _validate_permission_name(name: str) -> str:
@@ -27,6 +29,7 @@ PermissionName = Annotated[
     str, AfterValidator(_validate_permission_name), WithJsonSchema({"type": "string", "enum": list(Permission.values)})
 ]
 PERMISSIONS = "An operator's additional permissions. `look` allows peeking. Administrators have all permissions."
+TEAM = "Limits an operator to the queues that this team owns."
 
 
 class GrantScope(StrictSchema):
@@ -35,9 +38,10 @@ class GrantScope(StrictSchema):
     broker_id: SentBrokerId | None = Field(None, description="Null for all brokers.")
     vhost_pattern: Text = Field("", max_length=255, description="A glob such as `tenant-*`. Requires `broker_id`.")
     permissions: list[PermissionName] = Field([], max_length=20, description=PERMISSIONS)
+    team_id: SentId | None = Field(None, description=TEAM)
 
-    def parse_grant(self, role: str) -> tuple[Role, Broker | None, str, frozenset[Permission]]:
-        """Validate the grant and return its role, broker, vhost pattern and extra permissions.
+    def parse_grant(self, role: str) -> tuple[Role, Broker | None, str, frozenset[Permission], Team | None]:
+        """Validate the grant and return its role, broker, vhost pattern, extra permissions and team.
 
         Raises ProblemError (422).
         """
@@ -45,7 +49,10 @@ class GrantScope(StrictSchema):
             raise ProblemError(422, errors={"vhost_pattern": "A vhost pattern requires `broker_id`."})
         if self.permissions and role == Role.VIEWER:
             raise ProblemError(422, errors={"permissions": "Viewers can't have additional permissions."})
-        return Role(role), find_broker(self.broker_id), self.vhost_pattern, frozenset(map(Permission, self.permissions))
+        if self.team_id and (error := describe_invalid_team_limit(role, self.permissions)):
+            raise ProblemError(422, errors={"team_id": error})
+        permissions = frozenset(map(Permission, self.permissions))
+        return Role(role), find_broker(self.broker_id), self.vhost_pattern, permissions, find_team(self.team_id)
 
 
 class NewMemberGrant(GrantScope):
@@ -62,6 +69,7 @@ class MemberGrant(Schema):
     broker_id: int | None = Field(description="Null for all brokers.")
     vhost_pattern: str = Field(description="Empty for the whole broker.")
     permissions: list[PermissionName] = Field(description=PERMISSIONS)
+    team_id: int | None = Field(description=TEAM)
     group: str | None = Field(description="The single sign-on group that the role comes from, or null.")
 
 
@@ -126,6 +134,7 @@ class NewServiceToken(StrictSchema):
     days: Days = Field(90, strict=True, ge=0, le=36_500, description="Days until the token expires. 0 for never.")
     role: RoleName = Field("administrator", description="The token's maximum role. It never exceeds the account's.")
     broker_id: SentBrokerId | None = Field(None, description="Limits the token to one broker.")
+    team_id: SentId | None = Field(None, description="Limits the token to the queues that this team owns.")
     assistants_act: bool = Field(default=False, strict=True, description="Lets AI assistants replay and purge.")
     allow_message_loss: bool = Field(
         default=False, strict=True, description="Lets gateway requests destroy messages as a side effect."
@@ -149,6 +158,14 @@ def find_broker(broker_id: int | None) -> Broker | None:
     return broker
 
 
+def find_team(team_id: int | None) -> Team | None:
+    """Return the team with this ID, or None if no ID is given. Raises ProblemError (422)."""
+    team = Team.objects.filter(pk=team_id).first() if team_id else None
+    if team_id and team is None:
+        raise ProblemError(422, errors={"team_id": "This team doesn't exist."})
+    return team
+
+
 def serialize_grant(row: Grant) -> dict[str, Any]:
     return {
         "id": row.pk,
@@ -156,6 +173,7 @@ def serialize_grant(row: Grant) -> dict[str, Any]:
         "broker_id": row.broker_id,
         "vhost_pattern": row.vhost_pattern,
         "permissions": sorted(permission.value for permission in row.extra_permissions),
+        "team_id": row.team_id,
         "group": row.group or None,
     }
 

@@ -153,6 +153,7 @@ def add_member_token(request: HttpRequest, member_id: int, body: shapes.NewServi
         clock.now() + timedelta(days=body.days) if body.days else None,
         Role(body.role),
         shapes.find_broker(body.broker_id),
+        shapes.find_team(body.team_id),
         assistants_act=body.assistants_act,
         allow_message_loss=body.allow_message_loss,
     )

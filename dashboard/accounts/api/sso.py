@@ -7,17 +7,16 @@ from django.http import Http404, HttpRequest
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.teams.models import Team
 from dashboard.accounts.actions import sso as acting
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
-from dashboard.accounts.api.member_schemas import PERMISSIONS, GrantScope, PermissionName, RoleName
+from dashboard.accounts.api.member_schemas import PERMISSIONS, GrantScope, PermissionName, RoleName, find_team
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.models import Role
 from dashboard.accounts.sso import mappings
 from dashboard.accounts.sso.claims import is_storable_claim
 from dashboard.accounts.sso.models import MAX_LENGTH, GroupMapping
 from dashboard.core.api.errors import ProblemError
-from dashboard.core.api.schemas import Page, PageQuery, SentId, Text, build_page
+from dashboard.core.api.schemas import Page, PageQuery, Text, build_page
 
 router = Router(tags=["members"])
 
@@ -35,11 +34,10 @@ class SsoMapping(Schema):
 
 
 class NewSsoMapping(GrantScope):
-    """A mapping to save. Set either `role` or `team_id`."""
+    """A mapping to save. With only `team_id`, the group joins that team."""
 
     group: Text = Field(min_length=1, max_length=MAX_LENGTH, description="Exactly as the provider sends the group.")
     role: RoleName | None = None
-    team_id: SentId | None = None
 
 
 class SsoPreviewQuery(Schema):
@@ -119,15 +117,12 @@ def preview_groups(request: HttpRequest, query: Query[SsoPreviewQuery]) -> dict[
 def _build_mapping(body: NewSsoMapping) -> GroupMapping:
     if not is_storable_claim(body.group):
         raise ProblemError(422, errors={"group": "A group name can't contain control characters."})
-    if body.role and body.team_id is None:
+    if body.role:
         return mappings.build_role_mapping(body.group, *body.parse_grant(body.role))
-    if body.role or body.team_id is None:
-        raise ProblemError(422, errors={"role": "Set either `role` or `team_id`."})
+    if (team := find_team(body.team_id)) is None:
+        raise ProblemError(422, errors={"role": "Set `role` or `team_id`."})
     if body.broker_id or body.vhost_pattern or body.permissions:
-        raise ProblemError(422, errors={"team_id": "A team mapping has no broker, vhost pattern or permissions."})
-    team = Team.objects.filter(pk=body.team_id).first()
-    if team is None:
-        raise ProblemError(422, errors={"team_id": "This team doesn't exist."})
+        raise ProblemError(422, errors={"team_id": "Without `role`, a mapping has no broker, vhosts or permissions."})
     return mappings.build_team_mapping(body.group, team)
 
 

@@ -30,6 +30,7 @@ class Token(Schema):
     expires_at: Moment | None = Field(description="Null if the token does not expire.")
     role: str
     broker_id: int | None
+    team_id: int | None = Field(description="The team to whose queues the token is limited.")
     assistants_act: bool = Field(description="Whether AI assistants can replay and purge messages with this token.")
     allow_message_loss: bool = Field(description="Whether gateway requests can destroy messages as a side effect.")
     current: bool = Field(description="Whether this request used this token.")
@@ -62,6 +63,7 @@ def serialize_token(request: HttpRequest, row: ApiToken) -> Token:
         expires_at=_format_datetime(row.expires_at),
         role=row.role,
         broker_id=row.broker_id,
+        team_id=row.team_id,
         assistants_act=row.assistants_act,
         allow_message_loss=row.allow_message_loss,
         current=row == getattr(request.user, "token", None),

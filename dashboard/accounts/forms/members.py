@@ -8,10 +8,13 @@ from django.contrib.auth import authenticate
 from django.contrib.auth.forms import AuthenticationForm, PasswordChangeForm, SetPasswordForm
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxLengthValidator
+from django.db.models import Q
 from django.http import HttpRequest
 
 from brokers.core import clock
 from brokers.registry.models import Broker
+from brokers.teams.models import Team
+from dashboard.accounts.grant_labels import describe_invalid_team_limit
 from dashboard.accounts.members import USERNAME_MAX_LENGTH, clean_username
 from dashboard.accounts.models import ApiToken, Permission, Role, User
 from dashboard.accounts.rights import Rights
@@ -96,6 +99,17 @@ class BrokerChoiceField(_Choice):
         return str(obj.name)
 
 
+def _build_team_field() -> forms.Field:
+    return forms.ModelChoiceField(
+        Team.objects.order_by("name"),
+        label="Queues",
+        help_text="With a team, only that team’s queues can be read and changed. Metrics stay visible.",
+        required=False,
+        empty_label="All queues",
+        error_messages={"invalid_choice": "This team no longer exists. Choose another one."},
+    )
+
+
 class TokenForm(forms.Form):
     """The form for creating an API token with a name, a lifetime and optional permission limits."""
 
@@ -116,6 +130,7 @@ class TokenForm(forms.Form):
         empty_label="All brokers",
         error_messages={"invalid_choice": "This broker no longer exists. Choose another one."},
     )
+    team = _build_team_field()
     assistants_act = forms.BooleanField(
         label="Allow actions by AI assistants",
         help_text=(
@@ -139,6 +154,9 @@ class TokenForm(forms.Form):
         rows = Broker.objects.only("id", "name").order_by("name")
         visible_ids = rights.filter_visible_broker_ids(rows.values_list("id", flat=True))
         self.fields["broker"].queryset = rows.filter(pk__in=visible_ids)  # type: ignore[attr-defined]
+        if not rights.has_role(Role.VIEWER):
+            own = Team.objects.filter(Q(members=user) | Q(grants__user=user)).distinct().order_by("name")
+            self.fields["team"].queryset = own  # type: ignore[attr-defined]
 
     def clean_role(self) -> Role:
         return Role(self.cleaned_data["role"])
@@ -212,6 +230,7 @@ class GrantForm(PermissionsForm):
         strip=False,
         widget=forms.TextInput({"class": "mono"}),
     )
+    team = _build_team_field()
 
     def clean(self) -> dict[str, Any] | None:
         """Validate that a vhost pattern comes with a broker, and that a viewer isn't given operator permissions."""
@@ -220,13 +239,16 @@ class GrantForm(PermissionsForm):
             self.add_error("vhost_pattern", "Choose a broker, or leave the vhost pattern blank.")
         if self.cleaned_data.get("may") and self.cleaned_data.get("role") == Role.VIEWER:
             self.add_error("may", "Viewers can't have these permissions. Clear them or choose the operator role.")
+        error = describe_invalid_team_limit(self.cleaned_data.get("role"), self.cleaned_data.get("may", ()))
+        if error and self.cleaned_data.get("team"):
+            self.add_error("team", error)
         return cleaned
 
     @property
-    def scope(self) -> tuple[Role, Broker | None, str, frozenset[Permission]]:
-        """The role, broker (None for all), vhost pattern and permissions. The form must be valid."""
+    def scope(self) -> tuple[Role, Broker | None, str, frozenset[Permission], Team | None]:
+        """The role, broker (None for all), vhost pattern, permissions and team. The form must be valid."""
         data = self.cleaned_data
-        return Role(data["role"]), data["broker"], data["vhost_pattern"], self.selected_permissions
+        return Role(data["role"]), data["broker"], data["vhost_pattern"], self.selected_permissions, data["team"]
 
 
 class ServiceTokenForm(TokenForm):
@@ -255,7 +277,7 @@ class NewMemberForm(GrantForm):
         error_messages={"required": "Enter a username."},
     )
     credential = forms.ChoiceField(label="Sign-in method", choices=CREDENTIALS, initial="invitation")
-    field_order = ["username", "credential", "role", "broker", "vhost_pattern", "may"]
+    field_order = ["username", "credential", "role", "broker", "vhost_pattern", "team", "may"]
 
     def clean_username(self) -> str:
         return clean_username(self.cleaned_data["username"])

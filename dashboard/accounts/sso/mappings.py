@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from django.db import transaction
+from django.db.models import Q
 
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
@@ -40,19 +41,26 @@ def resolve_groups(groups: Iterable[str]) -> ResolvedGroups:
     names = set(groups)
     matching = [row for row in GroupMapping.objects.select_related("broker", "team") if row.group in names]
     roles = tuple(row for row in matching if row.role)
-    teams = tuple(row for row in matching if row.team_id and roles)
+    teams = tuple(row for row in matching if not row.role and roles)
     return ResolvedGroups(roles, teams, tuple(sorted(names - {row.group for row in matching})))
 
 
 def describe_mapping(mapping: GroupMapping) -> str:
     """Return a description such as `viewer on all brokers` or `team Payments`."""
-    if mapping.team:
+    if mapping.team and not mapping.role:
         return f"team {mapping.team.name}"
-    return describe_role(Role(mapping.role), mapping.broker, mapping.vhost_pattern, mapping.extra_permissions)
+    return describe_role(
+        Role(mapping.role), mapping.broker, mapping.vhost_pattern, mapping.extra_permissions, mapping.team
+    )
 
 
 def build_role_mapping(
-    group: str, role: Role, broker: Broker | None, vhost_pattern: str, extra_permissions: Collection[Permission]
+    group: str,
+    role: Role,
+    broker: Broker | None,
+    vhost_pattern: str,
+    extra_permissions: Collection[Permission],
+    team: Team | None = None,
 ) -> GroupMapping:
     """Return an unsaved mapping from a group to a role.
 
@@ -60,7 +68,7 @@ def build_role_mapping(
     """
     permissions = sorted(permission.value for permission in extra_permissions) if role == Role.OPERATOR else []
     return GroupMapping(
-        group=group, role=role.value, broker=broker, vhost_pattern=vhost_pattern, permissions=permissions
+        group=group, role=role.value, broker=broker, vhost_pattern=vhost_pattern, permissions=permissions, team=team
     )
 
 
@@ -71,15 +79,19 @@ def build_team_mapping(group: str, team: Team) -> GroupMapping:
 
 @transaction.atomic
 def save_mapping(mapping: GroupMapping) -> str | None:
-    """Save a group mapping. It replaces any mapping of the same group to the same team, or broker and vhost pattern.
+    """Save a group mapping. A role replaces the group's others as in `members.grant_role`.
 
     Return a description of the replaced mapping, or None if there was none.
     """
     # This locks the epoch's row, which serializes all changes to mappings and grants.
     increment_epoch()
-    existing = GroupMapping.objects.filter(
-        group=mapping.group, broker=mapping.broker, vhost_pattern=mapping.vhost_pattern, team=mapping.team
-    ).first()
+    rows = GroupMapping.objects.filter(group=mapping.group, broker=mapping.broker, vhost_pattern=mapping.vhost_pattern)
+    rows = rows.exclude(role="") if mapping.role else rows.filter(role="")
+    if mapping.team:
+        rows = rows.filter(Q(team=None) | Q(team=mapping.team))
+    replaced = ", ".join(map(describe_mapping, rows))
+    existing = rows.filter(team=mapping.team).first()
+    rows.exclude(pk=existing.pk if existing else None).delete()
     mapping.pk = existing.pk if existing else None
     mapping.save()
-    return describe_mapping(existing) if existing else None
+    return replaced or None

@@ -41,7 +41,7 @@ class Identity(models.Model):
 
 
 class GroupMapping(models.Model):
-    """Maps a single sign-on group either to a team or to a role. The role can be limited to a broker and vhosts."""
+    """Maps a single sign-on group to a team, or to a role that can be limited to a broker, vhosts and a team."""
 
     group = models.CharField(max_length=MAX_LENGTH)
     role = models.CharField(max_length=13, choices=Role.choices, blank=True, default="")
@@ -55,7 +55,8 @@ class GroupMapping(models.Model):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.CheckConstraint(
                 name="mapping_has_role_or_team",
-                condition=models.Q(role="", team__isnull=False) | (~models.Q(role="") & models.Q(team=None)),
+                condition=models.Q(role__in=["", "operator"], team__isnull=False)
+                | (~models.Q(role="") & models.Q(team=None)),
             )
         ]
 

@@ -66,7 +66,7 @@ def _compute_access_expiry(identity: Identity, entitlement: ResolvedGroups) -> d
 
 
 def _get_grant_key(row: Grant | GroupMapping) -> tuple[object, ...]:
-    return row.group, row.role, row.broker_id, row.vhost_pattern, row.extra_permissions
+    return row.group, row.role, row.broker_id, row.vhost_pattern, row.extra_permissions, row.team_id
 
 
 def _is_member_in_sync(identity: Identity, entitlement: ResolvedGroups) -> bool:
@@ -88,6 +88,7 @@ def _apply_roles_and_teams(identity: Identity, entitlement: ResolvedGroups) -> N
             grant.delete()
     for row in missing.values():
         grant = Grant(user=user, group=row.group, role=row.role, broker=row.broker, vhost_pattern=row.vhost_pattern)
+        grant.team = row.team
         grant.extra_permissions = row.extra_permissions
         grant.save()
 

@@ -68,6 +68,7 @@ def create_token(request: HttpRequest, pk: int) -> HttpResponse:
                 form.get_expiry(),
                 data["role"],
                 data["broker"],
+                data["team"],
                 assistants_act=data["assistants_act"],
                 allow_message_loss=data["allow_message_loss"],
             )

@@ -52,7 +52,7 @@ def user_list(request: HttpRequest) -> HttpResponse:
     )
     if search:
         rows = rows.filter(username__icontains=remove_nul_characters(search))
-    ordered = Grant.objects.select_related("broker").order_by("broker__name", "vhost_pattern")
+    ordered = Grant.objects.select_related("broker", "team").order_by("broker__name", "vhost_pattern")
     page = Paginator(rows.prefetch_related(Prefetch("grants", ordered)), PER_PAGE).get_page(request.GET.get("page"))
     listed = [
         {"person": person, "grants": [describe_grant(grant) for grant in person.grants.all()]}
@@ -127,7 +127,7 @@ def update_permissions_of_grant(request: HttpRequest, pk: int, grant_pk: int) ->
     person = _get_member_or_404(pk)
     if request.method != "POST":
         return redirect("pages:user", pk)
-    row = get_object_or_404(Grant.objects.select_related("broker"), pk=grant_pk, user=person)
+    row = get_object_or_404(Grant.objects.select_related("broker", "team"), pk=grant_pk, user=person)
     form = PermissionsForm(request.POST)
     if not form.is_valid():
         return _render_member_page(request, person, problem=" ".join(map(str, form.errors["may"])), status=422)
@@ -147,7 +147,7 @@ def revoke_user_grant(request: HttpRequest, pk: int, grant_pk: int) -> HttpRespo
     person = _get_member_or_404(pk)
     if request.method != "POST":
         return redirect("pages:user", pk)
-    row = get_object_or_404(Grant.objects.select_related("broker"), pk=grant_pk, user=person)
+    row = get_object_or_404(Grant.objects.select_related("broker", "team"), pk=grant_pk, user=person)
     return _apply_member_change(
         request,
         person,
@@ -233,14 +233,18 @@ def _apply_member_change(request: HttpRequest, person: User, change: Callable[[]
 def _render_member_page(
     request: HttpRequest, person: User, form: GrantForm | None = None, problem: str = "", status: int = 200
 ) -> HttpResponse:
-    grants = Grant.objects.filter(user=person).select_related("broker").order_by("broker__name", "vhost_pattern", "id")
+    grants = (
+        Grant.objects.filter(user=person)
+        .select_related("broker", "team")
+        .order_by("broker__name", "vhost_pattern", "id")
+    )
     context = {
         "person": person,
         "grants": [
             {
                 "row": row,
                 "words": describe_role(
-                    Role(row.role), row.broker, row.vhost_pattern, row.extra_permissions if row.group else ()
+                    Role(row.role), row.broker, row.vhost_pattern, row.extra_permissions if row.group else (), row.team
                 ),
                 "switches": PermissionsForm(initial={"may": row.extra_permissions}).permission_checkboxes
                 if row.role == Role.OPERATOR and not row.group
@@ -251,7 +255,7 @@ def _render_member_page(
             }
             for row in grants
         ],
-        "tokens": ApiToken.objects.filter(user=person).select_related("broker").order_by("-id"),
+        "tokens": ApiToken.objects.filter(user=person).select_related("broker", "team").order_by("-id"),
         "identity": getattr(person, "identity", None),
         "invitation": getattr(person, "invitation", None),
         "form": form or GrantForm(),

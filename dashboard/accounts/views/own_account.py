@@ -147,23 +147,23 @@ def token_list(request: HttpRequest) -> HttpResponse:
     token_text = ""
     if request.method == "POST" and form.is_valid():
         name, expires = form.cleaned_data["name"], form.get_expiry()
-        role, broker = form.cleaned_data["role"], form.cleaned_data["broker"]
+        limits = [form.cleaned_data[limit] for limit in ("role", "broker", "team")]
         options = {option: form.cleaned_data[option] for option in ("assistants_act", "allow_message_loss")}
-        intent = tokens.build_token_audit_details(name, expires, role, broker, **options)
+        intent = tokens.build_token_audit_details(name, expires, *limits, **options)
         with act(
             get_request_actor(request), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
-            token_text, row = tokens.create_token(user, name, expires, role, broker, **options)
+            token_text, row = tokens.create_token(user, name, expires, *limits, **options)
             done.detail = f"The token starts with {row.prefix}."
         form = TokenForm(user, rights)
-    grants = user.grants.select_related("broker").order_by("broker__name", "vhost_pattern")
+    grants = user.grants.select_related("broker", "team").order_by("broker__name", "vhost_pattern")
     return render(
         request,
         "accounts/tokens.html",
         {
             "form": form,
             "made": token_text,
-            "rows": ApiToken.objects.filter(user=user).select_related("broker").order_by("-id"),
+            "rows": ApiToken.objects.filter(user=user).select_related("broker", "team").order_by("-id"),
             "grants": [describe_grant(grant) for grant in grants],
             "now": clock.now(),
         },

@@ -41,6 +41,7 @@ def acknowledge_alert(actor: Actor, alert: Alert, comment: str = "") -> bool:
         needs=Role.OPERATOR,
         broker=alert.broker,
         vhost=fault.vhost,
+        queues=[fault.queue],
         subject=alert.object,
         intent=intent,
     ):
@@ -186,6 +187,7 @@ def end_silence(actor: Actor, silence: Silence, *, keep_series: bool = False) ->
         needs=Role.OPERATOR,
         broker=silence.broker,
         vhost=silence.vhost,
+        queues=silence.queues,
         subject=subject,
         intent=intent,
     ) as done:

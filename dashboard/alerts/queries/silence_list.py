@@ -15,10 +15,12 @@ def can_view_silence(rights: Rights, silence: Silence) -> bool:
 
 def can_end_silence(rights: Rights, silence: Silence) -> bool:
     if silence.until == Until.UNDONE:
-        return rights.has_permission(Permission.PEEK, silence.broker_id or 0, silence.vhost)
+        return rights.has_permission(Permission.PEEK, silence.broker_id or 0, silence.vhost, silence.name)
     if silence.origin == Origin.RISK:
         return rights.has_role(Role.ADMINISTRATOR, silence.broker_id)
-    return silence.origin != Origin.TEAM and rights.has_role(Role.OPERATOR, silence.broker_id, silence.vhost or None)
+    place = silence.broker_id, silence.vhost or None
+    may_operate = all(rights.has_role(Role.OPERATOR, *place, queue) for queue in silence.queues or [None])
+    return may_operate and silence.origin != Origin.TEAM
 
 
 def describe_silence(silence: Silence) -> str:

@@ -8,7 +8,7 @@ from brokers.core.text import formats
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.operation_permissions import can_run_operation
-from dashboard.accounts.rights import Rights
+from dashboard.accounts.rights import ANY_QUEUE, Rights
 from dashboard.common.lists.columns import Column, build_headers, get_visible_columns
 from dashboard.common.lists.filters import (
     build_clear_filter_links,
@@ -97,7 +97,7 @@ def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
             under="".join(_build_cell_key(row.key, line, column) for column in under),
             broker_mark=marks.get(line.broker_id),
             has_action=row_operation is not None
-            and can_run_operation(rights, row_operation, line.broker_id, row.vhost),
+            and can_run_operation(rights, row_operation, line.broker_id, row.vhost, row.name),
         )
 
     by_index = get_batch_cache(("drawn rows", scope, tuple(column.key for column in columns)))
@@ -150,7 +150,9 @@ def _list_permitted_operations(
     places = [(facts.id, one.name) for facts in all_facts for one in facts.vhosts if vhost in {"", one.name}]
     operations = (OPERATIONS[name] for name in names)
     return tuple(
-        operation for operation in operations if any(can_run_operation(rights, operation, *place) for place in places)
+        operation
+        for operation in operations
+        if any(can_run_operation(rights, operation, *place, ANY_QUEUE) for place in places)
     )
 
 

@@ -72,15 +72,16 @@ def _iter_credentials() -> Iterator[AccessItem]:
 def _iter_permissions() -> Iterator[AccessItem]:
     scopes: list[Broker | Team] = [*Broker.objects.all(), *Team.objects.all()]
     yield from (AccessItem("scope", _identify(row), row.pk) for row in scopes)
-    for grant in Grant.objects.select_related("user", "broker").order_by("pk"):
-        name, scope = grant.user.username, _identify(grant.broker)
-        identity = repr((_identify(grant.user), scope, grant.vhost_pattern, grant.group))
+    for grant in Grant.objects.select_related("user", "broker", "team").order_by("pk"):
+        name, scope = grant.user.username, _identify(grant.broker or grant.team)
+        identity = repr((_identify(grant.user), scope, grant.vhost_pattern, grant.group)) + _identify(grant.team)
         limits = {"role": grant.role, "permissions": sorted(permission.value for permission in grant.extra_permissions)}
         label = f"{name} as {describe_grant(grant)}"
         yield AccessItem("grant", identity, grant.pk, label, name, grant.created_at, limits, scope)
     for mapping in GroupMapping.objects.select_related("broker", "team"):
-        scope = _identify(mapping.team or mapping.broker)
-        identity = repr((mapping.group, scope, mapping.vhost_pattern))
+        scope = _identify(mapping.broker or mapping.team)
+        limit = _identify(mapping.team) if mapping.role else ""
+        identity = repr((mapping.group, scope, mapping.vhost_pattern)) + limit
         # A newer version may have stored permissions that this one doesn't have.
         mapping.permissions = sorted(set(mapping.permissions) & set(Permission.values))
         limits = {"role": mapping.role, "permissions": mapping.permissions} if mapping.role else {}

@@ -18,7 +18,7 @@ from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.models import Broker
 from brokers.timeline.own_changes import delete_affected_object_records, record_affected_object
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
-from dashboard.accounts.rights import Permission, Role
+from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Role
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import messages
@@ -59,7 +59,10 @@ def send_and_audit_broker_request(
     can affect more than one vhost. Raises RefusedError and ActionRefusedError.
     """
     permission = _PERMISSIONS.get(route.needs)
-    if route.action == "messages.get" and not actor.rights.has_permission(Permission.PEEK, broker.pk, vhost):
+    queue: QueueName = names["name"] if route.action in _EMPTIES else None
+    if route.action == "messages.publish":
+        queue = ANY_QUEUE  # `call` checks the receivers
+    if route.action == "messages.get" and not actor.rights.has_permission(Permission.PEEK, broker.pk, vhost, queue):
         # Consuming messages also reveals their content.
         permission = Permission.PEEK
     if route.needs == "administer" and not actor.rights.has_role(Role.ADMINISTRATOR, broker.pk):
@@ -75,6 +78,7 @@ def send_and_audit_broker_request(
             permission=permission,
             broker=broker,
             vhost=vhost,
+            queues=[queue],
             subject=subject,
             intent=intent,
         ) as done:

@@ -40,6 +40,7 @@ from dashboard.integrations.gateway.own_users import refuse_if_warren_would_be_l
 from dashboard.integrations.gateway.responses import LIMITS, build_json_response, convert_to_django_response
 from dashboard.integrations.gateway.routes import Route, RouteRequirement
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
+from dashboard.messages.actions.team_limit import require_own_receivers
 from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 
@@ -134,6 +135,10 @@ class WriteHandler:
         if request.action == "messages.get":
             request = replace(request, body={**request.body, "count": _parse_count(request.body)})
             acting.refuse_oversized_get(self.broker, names["vhost"], names["name"], request.body["count"])
+        if request.action == "messages.publish":
+            messages = map(parse_published_message, [request.body])
+            exchange = to_amqp_exchange_name(names["name"])
+            require_own_receivers(self.actor.rights, self.broker, names["vhost"], exchange, messages)
         if not self.allows_message_loss:
             refuse_side_effect_losses(self.actor, self.broker, request)
 

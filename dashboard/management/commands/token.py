@@ -6,7 +6,6 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from brokers.core import clock
-from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.actions import members as people
 from dashboard.accounts.audit import act, get_command_line_actor
@@ -15,6 +14,7 @@ from dashboard.install.backup.access_merge import find_rolled_back_tokens
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
     describe_current_installation,
+    find_team_by_name,
     get_broker_by_name,
     get_user_by_name,
     use_database,
@@ -25,23 +25,16 @@ class Command(WarrenCommand):
     @use_database()
     def handle(self, *_args: Any, **options: Any) -> None:
         if options["verb"] == "create":
-            broker = get_broker_by_name(options["broker"]) if options["broker"] else None
-            self._create_token(
-                get_user_by_name(options["user"]),
-                options["name"],
-                options["days"],
-                Role(options["role"]),
-                broker,
-                allow_message_loss=options["allow_message_loss"],
-            )
+            self._create_token(get_user_by_name(options["user"]), options)
         elif options["verb"] == "list":
             self._list_tokens(get_user_by_name(options["user"]) if options["user"] else None)
         else:
             self._revoke_token(options["token"])
 
-    def _create_token(
-        self, user: User, name: str, days: int, role: Role, broker: Broker | None, *, allow_message_loss: bool
-    ) -> None:
+    def _create_token(self, user: User, options: dict[str, Any]) -> None:
+        name, days, allow_message_loss = options["name"], options["days"], options["allow_message_loss"]
+        broker = get_broker_by_name(options["broker"]) if options["broker"] else None
+        limits = Role(options["role"]), broker, find_team_by_name(options["team"])
         if days < 0:
             raise CommandError(f"--days is {days}; it must be 0 or more.")
         if not user.is_active:
@@ -50,11 +43,11 @@ class Command(WarrenCommand):
             expires = clock.now() + timedelta(days=days) if days else None
         except OverflowError as error:
             raise CommandError(f"--days is {days}; the token would expire after the year 9999.") from error
-        intent = tokens.build_token_audit_details(name, expires, role, broker, allow_message_loss=allow_message_loss)
+        intent = tokens.build_token_audit_details(name, expires, *limits, allow_message_loss=allow_message_loss)
         with act(
             get_command_line_actor(), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
-            text, row = tokens.create_token(user, name, expires, role, broker, allow_message_loss=allow_message_loss)
+            text, row = tokens.create_token(user, name, expires, *limits, allow_message_loss=allow_message_loss)
             done.detail = f"The token begins with {row.prefix}."
         self.stderr.write(describe_current_installation())
         self.stdout.write(text)

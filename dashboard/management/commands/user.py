@@ -7,11 +7,12 @@ from django.core.management.base import CommandError
 
 from dashboard.accounts.actions import members as acting
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
-from dashboard.accounts.grant_labels import describe_grant, describe_role
+from dashboard.accounts.grant_labels import describe_grant, describe_invalid_team_limit, describe_role
 from dashboard.accounts.models import Permission, Role, User
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
     describe_current_installation,
+    find_team_by_name,
     get_broker_by_name,
     get_user_by_name,
     use_database,
@@ -47,35 +48,24 @@ class Command(WarrenCommand):
         if pattern and broker is None:
             raise CommandError("--vhosts requires --broker: a vhost pattern applies to one broker.")
         permissions = _parse_permissions(options["may"], role)
-        if new and options["service"]:
-            _validate_new_username(username)
-            service = acting.Credential.SERVICE
-            acting.add_member(
-                get_command_line_actor(),
-                username,
-                role,
-                broker,
-                pattern,
-                permissions,
-                credential=service,
-                audited_on=broker,
-            )
-            self.stdout.write(f"The service account {username} is {describe_role(role, broker, pattern, permissions)}.")
-        elif new:
-            _validate_new_username(username)
-            _, password = acting.add_member(
-                get_command_line_actor(), username, role, broker, pattern, permissions, audited_on=broker
-            )
-            words = describe_role(role, broker, pattern, permissions)
+        team = find_team_by_name(options["team"])
+        if team and (error := describe_invalid_team_limit(role, permissions)):
+            raise CommandError(error)
+        grant = role, broker, pattern, permissions, team
+        words = describe_role(*grant)
+        actor = get_command_line_actor()
+        if not new:
+            acting.grant_role(actor, get_user_by_name(username), *grant)
+            self.stdout.write(f"{username} is {words}.")
+            return
+        _validate_new_username(username)
+        if options["service"]:
+            acting.add_member(actor, username, *grant, credential=acting.Credential.SERVICE, audited_on=broker)
+            self.stdout.write(f"The service account {username} is {words}.")
+        else:
+            _, password = acting.add_member(actor, username, *grant, audited_on=broker)
             self.stderr.write(f"{username} is {words}. The password is temporary. {describe_current_installation()}")
             self.stdout.write(password)
-        else:
-            words = describe_grant(
-                acting.grant_role(
-                    get_command_line_actor(), get_user_by_name(username), role, broker, pattern, permissions
-                )
-            )
-            self.stdout.write(f"{username} is {words}.")
 
     def _reset_password(self, user: User) -> None:
         password = acting.reset_password(get_command_line_actor(), user)

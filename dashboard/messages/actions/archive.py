@@ -78,7 +78,7 @@ def _estimate_undo_size(rows: QuerySet[ArchivedMessage]) -> float:
 
 def preview_archived_message_deletion(actor: Actor, broker: Broker, selection: ArchiveSelection) -> Preview:
     """Count the archived messages that would be deleted. Raises RefusedError if the user lacks the purge permission."""
-    require_permission(actor.rights, Permission.PURGE, broker, selection.vhost)
+    require_permission(actor.rights, Permission.PURGE, broker, selection.vhost, selection.queue)
     return _build_preview(
         broker, selection, selection.find_messages(broker).count(), _check_deletion_undo(broker, selection)
     )
@@ -91,7 +91,7 @@ def delete_archived_messages(
     vhost, queue = selection.vhost, selection.queue
     rows = selection.find_messages(broker)
     with act(
-        actor, "letters.discard", needs=None, permission=Permission.PURGE, broker=broker, vhost=vhost, subject=queue
+        actor, "letters.discard", needs=None, permission=Permission.PURGE, broker=broker, vhost=vhost, queues=[queue]
     ) as done:
         ids = tuple(rows.values_list("pk", flat=True))
         undo = _check_deletion_undo(broker, selection)
@@ -138,7 +138,7 @@ def move_safety_copies(actor: Actor, broker: Broker, selection: ArchiveSelection
         permission=Permission.REPLAY,
         broker=broker,
         vhost=selection.vhost,
-        subject=selection.queue,
+        queues=[selection.queue],
     ) as done:
         moved = safety_copies.move_to_open_archive(selection.find_messages(broker))
         done.detail = describe_moved_copies(moved)
@@ -148,7 +148,7 @@ def move_safety_copies(actor: Actor, broker: Broker, selection: ArchiveSelection
 def open_safety_copies(actor: Actor, broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
     """Return a queue's safety copies for display, and record that in the audit log. Requires the peek permission."""
     with act(
-        actor, "letters.view_copies", needs=None, permission=Permission.PEEK, broker=broker, vhost=vhost, subject=queue
+        actor, "letters.view_copies", needs=None, permission=Permission.PEEK, broker=broker, vhost=vhost, queues=[queue]
     ):
         return safety_copies.get_queue_copies(broker, vhost, queue)
 

@@ -15,7 +15,7 @@ from dashboard.common.confirmations.preview import DestructiveAction, Loss, Prev
 
 def preview_deleting_damaged(actor: Actor, broker: Broker, vhost: str, queue: str) -> Preview:
     """Raises RefusedError."""
-    require_permission(actor.rights, Permission.PURGE, broker, vhost)
+    require_permission(actor.rights, Permission.PURGE, broker, vhost, queue)
     count = _get_segments(broker, vhost, queue).aggregate(total=Sum("count", default=0))["total"]
     return Preview(
         DestructiveAction.DELETE_ARCHIVED,
@@ -40,7 +40,7 @@ def delete_damaged(actor: Actor, broker: Broker, vhost: str, queue: str, consent
         permission=Permission.PURGE,
         broker=broker,
         vhost=vhost,
-        subject=queue,
+        queues=[queue],
     ) as done:
         ids = list(_get_segments(broker, vhost, queue).values_list("pk", flat=True))
         allowance = require_confirmation(actor, preview_deleting_damaged(actor, broker, vhost, queue), consent)

@@ -21,8 +21,15 @@ from dashboard.common import failures
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.replay_authorization import ReplayAccess, describe_message_options
-from dashboard.messages.actions.replay_request import DEFAULTS, HeaderChoice, JobRequest, build_request
+from dashboard.messages.actions.replay_request import (
+    DEFAULTS,
+    HeaderChoice,
+    JobRequest,
+    build_request,
+    require_own_targets,
+)
 from dashboard.messages.actions.saved_header_edits import load_header_edits
+from dashboard.messages.actions.team_limit import require_own_receivers
 
 _NOT_ROUTED = {
     PublishStatus.UNROUTABLE: "The message was not routed to any queue. Check the target.",
@@ -152,10 +159,12 @@ def publish_edited_copy(
             intent=intent,
         ) as done,
     ):
+        require_own_targets(actor.rights, request)
         message = _restore_for_consumer(edited, spec)
         delivery = replace(original.delivery, properties=edited.properties, body=edited.body)
         exchange, key = _route_copy(broker, delivery, spec, done)
         copies = [replace(message, routing_key=key)]
+        require_own_receivers(actor.rights, broker, original.vhost, exchange.decode(), copies)
         preview = preview_publish(broker, original.vhost, exchange.decode(), copies)
         # The copy's headers can have the time of the replay, so the confirmation is for the edited message.
         preview = replace(preview, request=[intent, hashlib.sha256(edited.properties + edited.body).hexdigest()])

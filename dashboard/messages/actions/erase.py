@@ -25,7 +25,7 @@ def preview_erasure(actor: Actor, job: Job) -> Preview:
     broker = job.broker
     if broker is None:
         raise ActionRefusedError("The copies were deleted when the broker was removed from Warren.")
-    require_permission(actor.rights, Permission.PURGE, broker, spec.vhost)
+    require_permission(actor.rights, Permission.PURGE, broker, spec.vhost, spec.queue)
     with convert_errors():
         job_ids = list_jobs_to_erase(job)
     counts = count_copies(job_ids)
@@ -45,6 +45,7 @@ def preview_erasure(actor: Actor, job: Job) -> Preview:
         undo="You cannot undo this.",
         always=True,
         vhost=spec.vhost,
+        queue=spec.queue,
     )
 
 
@@ -58,7 +59,7 @@ def erase_job_copies(actor: Actor, job: Job, consent: Consent) -> int:
         permission=Permission.PURGE,
         broker=job.broker,
         vhost=spec.vhost,
-        subject=spec.queue,
+        queues=[spec.queue],
         # A restore renumbers jobs, and finds this one by its time.
         intent={"job": job.pk, "job_created_ms": job.created_ms},
     ) as done:

@@ -116,6 +116,7 @@ class MessageErasure:
             undo="You cannot undo this.",
             always=True,
             vhost=self.vhost,
+            queue=self.queue,
         )
 
 

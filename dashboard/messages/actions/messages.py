@@ -31,12 +31,13 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Permission
+from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
+from dashboard.messages.actions.team_limit import require_own_receivers
 
 
 def choose_peek_method(
@@ -46,7 +47,7 @@ def choose_peek_method(
 
     Requires the peek permission. This reads no messages, so it isn't recorded in the audit log.
     """
-    require_permission(actor.rights, Permission.PEEK, broker, vhost)
+    require_permission(actor.rights, Permission.PEEK, broker, vhost, queue)
     with failures.convert_broker_errors(actor.rights, broker):
         return plan_peek(broker, vhost, queue, max_count, allow_policy=allow_policy)
 
@@ -104,7 +105,7 @@ def archive_messages(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
 ) -> ArchiveResult:
     """Move a queue's first messages to the archive. Requires the peek and replay permissions."""
-    permission = _get_archive_permission(actor, broker, vhost)
+    permission = _get_archive_permission(actor, broker, vhost, queue)
     with _audit_message_action(actor, "take", permission, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
         archived = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
@@ -135,7 +136,9 @@ def export_queue_messages(
 
     Raises MaskedExportError if a message has masked values, unless `allow_masks` is true.
     """
-    permission = _get_archive_permission(actor, broker, vhost) if archive_if_needed or archive else Permission.PEEK
+    permission = (
+        _get_archive_permission(actor, broker, vhost, queue) if archive_if_needed or archive else Permission.PEEK
+    )
     with _audit_message_action(
         actor, "export", permission, broker, vhost, queue, take=archive_if_needed or None, archive=archive or None
     ) as done:
@@ -172,8 +175,8 @@ def publish_messages(
 ) -> Counter[PublishStatus]:
     """Publish messages, and return how many ended with each status. Requires the replay permission.
 
-    The messages are iterated twice. If full queues would drop messages to make room for them, nothing is published
-    without `consent`, and ConfirmationRequiredError is raised.
+    The messages are iterated more than once. If full queues would drop messages to make room for them, nothing is
+    published without `consent`, and ConfirmationRequiredError is raised.
 
     If loading the messages is slow, pass a function, so that the audit log shows the action while they load.
 
@@ -187,6 +190,7 @@ def publish_messages(
     try:
         with audit_publish(actor, broker, vhost, exchange, key) as done:
             loaded = messages() if callable(messages) else messages
+            require_own_receivers(actor.rights, broker, vhost, exchange, loaded, key)
             allowance = require_confirmation(actor, preview_publish(broker, vhost, exchange, loaded, key), consent)
             done.add_details(**allowance.to_audit_log_details())
             try:
@@ -210,16 +214,24 @@ def publish_messages(
 def audit_publish(
     actor: Actor, broker: Broker, vhost: str, exchange: str, key: str | None
 ) -> AbstractContextManager[AuditedAction]:
+    """The caller must check the receivers. See `team_limit`."""
     # The default exchange routes to the queue named by the routing key.
     subject = exchange or key or "(default exchange)"
     return _audit_message_action(
-        actor, "publish", Permission.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key
+        actor, "publish", Permission.REPLAY, broker, vhost, ANY_QUEUE, subject, exchange=exchange or None, key=key
     )
 
 
 @contextmanager
 def _audit_message_action(
-    actor: Actor, verb: str, permission: Permission, broker: Broker, vhost: str, subject: str, **details: object
+    actor: Actor,
+    verb: str,
+    permission: Permission,
+    broker: Broker,
+    vhost: str,
+    queue: QueueName,
+    subject: str = "",
+    **details: object,
 ) -> Iterator[AuditedAction]:
     """Run an audited action on a queue or exchange. Raises RefusedError and ActionRefusedError."""
     action, intent = f"letters.{verb}", {name: value for name, value in details.items() if value is not None}
@@ -228,7 +240,15 @@ def _audit_message_action(
         # work may already have been done.
         failures.convert_broker_errors(actor.rights, broker),
         act(
-            actor, action, needs=None, permission=permission, broker=broker, vhost=vhost, subject=subject, intent=intent
+            actor,
+            action,
+            needs=None,
+            permission=permission,
+            broker=broker,
+            vhost=vhost,
+            queues=[queue],
+            subject=subject,
+            intent=intent,
         ) as done,
     ):
         try:
@@ -237,9 +257,9 @@ def _audit_message_action(
             raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
 
 
-def _get_archive_permission(actor: Actor, broker: Broker, vhost: str) -> Permission:
+def _get_archive_permission(actor: Actor, broker: Broker, vhost: str, queue: str) -> Permission:
     """Return the permission to check. Archiving shows messages like a peek, and removes them like a replay."""
-    may_peek = actor.rights.has_permission(Permission.PEEK, broker.pk, vhost)
+    may_peek = actor.rights.has_permission(Permission.PEEK, broker.pk, vhost, queue)
     return Permission.REPLAY if may_peek else Permission.PEEK
 
 

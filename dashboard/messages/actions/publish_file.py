@@ -17,11 +17,12 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Permission
+from dashboard.accounts.rights import ANY_QUEUE, Permission
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.messages import publish_messages
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
+from dashboard.messages.actions.team_limit import fetch_team_reach
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,17 +50,20 @@ def check_file(
 
     Raises FileError if a message is invalid, and ActionRefusedError if the target is unavailable.
     """
-    require_permission(actor.rights, Permission.REPLAY, target.broker, target.vhost)
+    require_permission(actor.rights, Permission.REPLAY, target.broker, target.vhost, ANY_QUEUE)
     if any(len(name.encode()) > LONGEST_NAME for name in (target.exchange, target.key or "")):
         raise ActionRefusedError(TOO_LONG)
     with convert_broker_errors(actor.rights, target.broker):
         rules, frame_max = check_publish_target(target.broker, target.vhost, target.exchange)
+        teams = actor.rights.get_team_limit(Permission.REPLAY, target.broker.pk, target.vhost)
+        reach = fetch_team_reach(target.broker, target.vhost, teams)
     try:
         for entry in read_message_file(file, max_bytes):
             checked = check_message(entry.message, rules, frame_max)
-            if checked.refusal:
-                raise FileError(f"{entry.location}: {checked.refusal}")
             key = entry.message.routing_key if target.key is None else target.key.encode()
+            obstacle = reach and reach.find_obstacle(target.exchange.encode(), key, checked.properties)
+            if refusal := checked.refusal or obstacle:
+                raise FileError(f"{entry.location}: {refusal}")
             yield replace(entry, message=replace(entry.message, routing_key=key, properties=checked.properties))
     except OSError as error:
         raise FileError(f"The file can't be read: {error.strerror}.") from error

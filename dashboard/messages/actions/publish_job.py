@@ -20,15 +20,17 @@ from brokers.jobs.uploads import iter_upload_parts, store_upload
 from brokers.messages.files.outcome import FileOutcome
 from brokers.messages.files.read import FileMessage
 from brokers.messages.sending.publishing.publisher import PublishStatus, publish_messages
+from brokers.messages.sending.routing.team_reach import TeamReach
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
-from dashboard.accounts.rights import Permission
+from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Rights
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.messages.actions.messages import audit_publish, format_publish_counts
 from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.publish_file import PublishTarget, check_file
+from dashboard.messages.actions.team_limit import fetch_team_reach
 
 KIND: Final = "messages.publish"
 _BATCH: Final = 250
@@ -47,6 +49,7 @@ def start_publish_job(
         "exchange": target.exchange,
         "key": target.key,
         "whole": actor.rights.can_see_whole_broker(target.broker.pk),
+        "teams": actor.rights.get_team_limit(Permission.REPLAY, target.broker.pk, target.vhost),
         "allowance": allowance.as_json(),
         "total": 0,
         "parts": 0,
@@ -76,6 +79,13 @@ def start_publish_job(
     return job
 
 
+def get_queue_for_permission_check(rights: Rights, job: Job) -> QueueName:
+    """A team's grant is enough only for a job that is limited to the member's teams."""
+    own = rights.get_team_limit(Permission.REPLAY, job.broker_id, job.params["vhost"]) or ()
+    teams = job.params.get("teams")
+    return ANY_QUEUE if teams and set(teams) <= set(own) else None
+
+
 def stop_publish_job(actor: Actor, job: Job) -> None:
     """Raises RefusedError, or ActionRefusedError if the job has ended."""
     with act(
@@ -85,6 +95,7 @@ def stop_publish_job(actor: Actor, job: Job) -> None:
         permission=Permission.REPLAY,
         broker=job.broker,
         vhost=job.params["vhost"],
+        queues=[get_queue_for_permission_check(actor.rights, job)],
         subject=f"job {job.pk}",
         intent={"exchange": job.params["exchange"] or "(default)", "key": job.params["key"]},
     ) as done:
@@ -167,7 +178,8 @@ class _FilePublisher:
             unsent = (entry.message for entry in self._load_unsent_entries())
             losses = preview_publish(broker, params["vhost"], params["exchange"], unsent).losses
             Allowance.from_json(params.get("allowance", {})).check_losses_within_limits(losses)
-            for result in publish_messages(broker, params["vhost"], params["exchange"], self._iter_messages()):
+            messages = self._iter_messages(fetch_team_reach(broker, params["vhost"], params.get("teams")))
+            for result in publish_messages(broker, params["vhost"], params["exchange"], messages):
                 # The broker's text can reveal its URL and users.
                 reason = result.reason if params["whole"] or not result.by_broker else ""
                 self._outcome.record(self._pending.popleft(), result.fate, reason)
@@ -177,8 +189,9 @@ class _FilePublisher:
             hidden = "The broker rejected the request or is unreachable."
             self._outcome.error = f"{error.detail} {error.remedy}".strip() if params["whole"] else hidden
 
-    def _iter_messages(self) -> Iterator[RawMessage]:
+    def _iter_messages(self, reach: TeamReach | None) -> Iterator[RawMessage]:
         """Yield the remaining messages. A stop request ends the iteration, so that pending confirms still count."""
+        exchange = self._running.params["exchange"].encode()
         for batch in _split_into_batches(self._entries):
             self._pending.extend(entry.location for entry in batch)
             try:
@@ -186,6 +199,10 @@ class _FilePublisher:
             except StopJob as stop:
                 self._stop = stop
                 return
+            for message in (entry.message for entry in batch):
+                if reach and (obstacle := reach.find_obstacle(exchange, message.routing_key, message.properties)):
+                    self._outcome.error = obstacle
+                    return
             self._save()
             yield from (entry.message for entry in batch)
 

@@ -151,5 +151,5 @@ def _audit_put_back(
     actor: Actor, broker: Broker | None, vhost: str, queue: str
 ) -> AbstractContextManager[AuditedAction]:
     return act(
-        actor, "letters.put_back", needs=None, permission=Permission.REPLAY, broker=broker, vhost=vhost, subject=queue
+        actor, "letters.put_back", needs=None, permission=Permission.REPLAY, broker=broker, vhost=vhost, queues=[queue]
     )

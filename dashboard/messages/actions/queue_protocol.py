@@ -17,7 +17,7 @@ def set_queue_protocol(
         permission=Permission.REPLAY,
         broker=broker,
         vhost=vhost,
-        subject=queue,
+        queues=[queue],
         intent={"protocol": protocol or None, "accept_differences": accepts_differences},
     ):
         row = load_queue_protocol(broker.pk, vhost, queue)

@@ -9,7 +9,7 @@ from typing import Final, Literal
 from brokers.messages.ledger.replay_job import describe_target
 from brokers.messages.ledger.spec import HOLD_NONE, ArchiveSpec, DeleteSpec, ReplaySpec
 from dashboard.accounts.audit import Actor, record_refusal
-from dashboard.accounts.guards import PermissionTarget, RefusedError, require_permission
+from dashboard.accounts.guards import RefusedError, require_permission
 from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.queries.replays.job_permissions import Requirement, list_requirements
 
@@ -32,7 +32,7 @@ class ReplayAccess:
 
 
 def authorize_replay(actor: Actor, request: JobRequest, attempt: Attempt | None = None) -> ReplayAccess:
-    """Require the replay permission on the source and target vhosts, and the purge permission for a deletion.
+    """Require the replay permission on the source queue and target vhost, and the purge permission for a deletion.
 
     With `attempt`, the request is validated first, and a refusal on the source is audited. A dialog omits `attempt`,
     because it needs the decision before its request is complete.
@@ -46,9 +46,9 @@ def authorize_replay(actor: Actor, request: JobRequest, attempt: Attempt | None 
     requirements = list_requirements(spec, broker, request.target_broker)
     for permission, place in requirements:
         try:
-            require_permission(actor.rights, permission, place.broker, place.vhost)
+            require_permission(actor.rights, permission, place.broker, place.vhost, place.queue)
         except RefusedError as error:
-            if attempt and place == PermissionTarget(broker, spec.vhost):
+            if attempt and (place.broker, place.vhost) == (broker, spec.vhost):
                 action, intent = describe_attempt(request, attempt)
                 record_refusal(
                     actor, action, str(error), broker=broker, vhost=spec.vhost, subject=spec.queue, intent=intent

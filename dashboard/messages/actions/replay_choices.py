@@ -44,7 +44,7 @@ def save_retry_answers(actor: Actor, broker: Broker, vhost: str, answers: Mappin
             permission=Permission.REPLAY,
             broker=broker,
             vhost=vhost,
-            subject=queue,
+            queues=[queue],
             intent={"retries_by_publishing": answer},
         ):
             save_choice(broker.pk, vhost, queue, RETRIES, answer)

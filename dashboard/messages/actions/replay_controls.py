@@ -126,6 +126,7 @@ def _audit_job_action(
         permission=Permission.REPLAY,
         broker=job.broker,
         vhost=vhost,
+        queues=[job.params.get("queue")],
         subject=subject,
         intent=intent,
     )

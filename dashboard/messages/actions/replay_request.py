@@ -33,7 +33,7 @@ from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
-from dashboard.accounts.rights import Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.failures import explain_broker_error
 from dashboard.messages.actions.put_back import require_undo_copies
 from dashboard.messages.actions.saved_header_edits import load_header_edits
@@ -164,12 +164,20 @@ def _validate_header_paths(paths: Collection[str]) -> None:
             raise InvalidReplayError(detail)
 
 
+def require_own_targets(rights: Rights, request: JobRequest) -> None:
+    """Raise InvalidReplayError if the request names a target queue outside the member's teams."""
+    for queue in filter(None, (request.target_queue, *request.spec.retry_answers)):
+        if not rights.has_permission(Permission.REPLAY, request.target_broker.pk, request.spec.target_vhost, queue):
+            raise InvalidReplayError(f"Your role is limited to your team’s queues, and {queue} isn’t one.", "to_queue")
+
+
 def check_source_and_target(rights: Rights, request: JobRequest) -> int | None:
     """Check that a job's source and target exist, and return the number of ready messages in the source.
 
     Return None if the broker refuses to report that number. The check uses AMQP with the same credentials as the
     job, so it has the same access. Raises InvalidReplayError.
     """
+    require_own_targets(rights, request)
     broker = request.broker
     spec = request.spec
     if spec.undo_of is not None:

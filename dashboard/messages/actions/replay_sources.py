@@ -112,7 +112,7 @@ def select_in_scan(
     rights: Rights, broker: Broker, spec: Spec, selection: Selection, scan_id: int
 ) -> ScanSelectionSummary:
     """Select among the messages that a scan of a job's source found. Raises RefusedError and ScanUnavailableError."""
-    require_permission(rights, Permission.PEEK, broker, spec.vhost)
+    require_permission(rights, Permission.PEEK, broker, spec.vhost, spec.queue)
     scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.from_archive)
     if scan is None:
         raise ScanUnavailableError("This queue has no scan with this ID. The scan may have expired.")
@@ -127,7 +127,7 @@ def _choose_source_for_selection(found: ScanSelection) -> ReplaySource:
 
 
 def _find_usable_scan(rights: Rights, broker: Broker, params: QueryDict) -> ScanSelection | None:
-    if not rights.has_permission(Permission.PEEK, broker.pk, read_param(params, "vhost")):
+    if not rights.has_permission(Permission.PEEK, broker.pk, read_param(params, "vhost"), read_param(params, "name")):
         return None
     try:
         found = find_selected_messages(rights, broker, params)

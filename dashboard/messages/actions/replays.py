@@ -18,7 +18,7 @@ from brokers.messages.jobs.preview.dry_run import (
     forecast_replay_of_stored_messages,
 )
 from brokers.messages.ledger.replay_job import find_conflicting_job, start_replay
-from brokers.messages.ledger.spec import change_options
+from brokers.messages.ledger.spec import Spec, change_options
 from brokers.messages.reading.queue_lock import QueueBusyError
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.sending.preparing.dry_run_report import DryRun
@@ -67,9 +67,14 @@ def refresh_dry_run(access: ReplayAccess, request: JobRequest) -> DryRun:
     return simulate_replay(access, request)
 
 
+def _limit_to_teams(actor: Actor, request: JobRequest) -> Spec:
+    teams = actor.rights.get_team_limit(Permission.REPLAY, request.target_broker.pk, request.spec.target_vhost)
+    return change_options(request.spec, target_teams=teams)
+
+
 def _perform_dry_run(actor: Actor, request: JobRequest, ready: int | None) -> DryRun:
     broker = request.broker
-    spec = request.spec
+    spec = _limit_to_teams(actor, request)
     if request.scanned is not None:
         return forecast_replay_from_scan(request.scanned, spec, broker, request.target_broker)
     try:
@@ -79,7 +84,7 @@ def _perform_dry_run(actor: Actor, request: JobRequest, ready: int | None) -> Dr
             report = dry_run_replay(broker, spec, request.target_broker, actor.who)
     except (ArchiveUnreadableError, PeekRefusedError, QueueBusyError, ReplayError) as error:
         raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
-    if not actor.rights.has_permission(Permission.PEEK, broker.pk, spec.vhost):
+    if not actor.rights.has_permission(Permission.PEEK, broker.pk, spec.vhost, spec.queue):
         # The example values are message content.
         changes = tuple(replace(change, before="", after="") for change in report.changes)
         headers = tuple(replace(header, value="") for header in report.kept_headers)
@@ -101,7 +106,7 @@ def start_audited_replay(
         ready = check_source_and_target(actor.rights, request)
         first, may_overflow = confirm_replay(actor, request, consent)
         done.add_details(first=first)
-        spec = change_options(request.spec, first=first)
+        spec = change_options(_limit_to_teams(actor, request), first=first)
         # A paced replay sends only what fits.
         if spec.target and spec.max_backlog is None and not may_overflow:
             _refuse_if_target_would_overflow(actor, replace(request, spec=spec), ready)
@@ -139,9 +144,21 @@ def _audit(access: ReplayAccess, request: JobRequest, attempt: Attempt) -> Itera
     action, intent = describe_attempt(request, attempt)
     vhost = request.spec.vhost
     queue = request.spec.queue
+    # The check is repeated, so that the job stops if it depends on a team's grant and the queue changes its owner.
+    may_replay = access.actor.rights.has_permission(Permission.REPLAY, request.broker.pk, vhost)
+    permission = Permission.PURGE if may_replay and request.spec.deletes else Permission.REPLAY
     with (
         # Convert errors outside the audited action, so that the audit log keeps the broker's own error text.
         handle_request(access, request),
-        act(access.actor, action, needs=None, broker=request.broker, vhost=vhost, subject=queue, intent=intent) as done,
+        act(
+            access.actor,
+            action,
+            needs=None,
+            permission=permission,
+            broker=request.broker,
+            vhost=vhost,
+            queues=[queue],
+            intent=intent,
+        ) as done,
     ):
         yield done

@@ -46,7 +46,7 @@ def reveal_ledger(actor: Actor, replay: Replay, reason: str, scope: str) -> Repl
 def authorize_reveal(
     actor: Actor, broker: Broker | None, vhost: str, queue: str, reason: str, **messages: object
 ) -> None:
-    require_permission(actor.rights, Permission.PEEK, broker, vhost)
+    require_permission(actor.rights, Permission.PEEK, broker, vhost, queue)
     if len(reason) > MAX_REASON:
         raise ActionRefusedError(f"The reason is too long. Use at most {MAX_REASON} characters.")
     # A user may paste the very value that they are searching for.
@@ -59,7 +59,7 @@ def authorize_reveal(
         permission=Permission.REVEAL,
         broker=broker,
         vhost=vhost,
-        subject=queue,
+        queues=[queue],
         intent=intent,
     ) as done:
         done.detail = f"Reason: {reason}"

@@ -40,6 +40,6 @@ def _audit(
         permission=Permission.REPLAY,
         broker=broker,
         vhost=vhost,
-        subject=queue,
+        queues=[queue],
         intent=intent,
     )

@@ -127,5 +127,5 @@ def _begin_audited_scan_action(
 ) -> AbstractContextManager[AuditedAction]:
     action = f"letters.{verb}"
     return act(
-        actor, action, needs=None, permission=Permission.PEEK, broker=broker, vhost=vhost, subject=queue, intent=intent
+        actor, action, needs=None, permission=Permission.PEEK, broker=broker, vhost=vhost, queues=[queue], intent=intent
     )

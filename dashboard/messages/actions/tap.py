@@ -48,7 +48,7 @@ class TapRequest:
 
 def preview_tap(rights: Rights, broker: Broker, target: TapTarget) -> TapPlan:
     """Describe a tap without changing the broker. Raises RefusedError, and ActionRefusedError for a broker error."""
-    require_permission(rights, Permission.PEEK, broker, target.vhost)
+    require_permission(rights, Permission.PEEK, broker, target.vhost, target.queue)
     try:
         with convert_broker_errors(rights, broker):
             return build_plan(TapSource(broker, target))
@@ -108,7 +108,7 @@ class TapSession:
     def has_access(self) -> bool:
         if not self._is_revoked and clock.monotonic() - self._access_checked_at >= _ACCESS_INTERVAL_S:
             rights = self._reload_rights()
-            scope = self.request.broker.pk, self.request.target.vhost
+            scope = self.request.broker.pk, self.request.target.vhost, self.request.target.queue
             needed = (Permission.PEEK, Permission.REVEAL) if self._is_revealed else (Permission.PEEK,)
             if not all(rights.has_permission(permission, *scope) for permission in needed):
                 self._is_revoked = True
@@ -144,6 +144,7 @@ class TapSession:
             permission=Permission.PEEK,
             broker=self.request.broker,
             vhost=target.vhost,
+            queues=[target.queue],
             subject=target.name,
             intent={"kind": target.kind},
         ) as done:

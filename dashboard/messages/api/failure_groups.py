@@ -301,7 +301,7 @@ def add_failure_group_note(
 
 def _get_broker_vhost_and_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
     broker, place = get_broker_or_404(get_api_rights(request), broker_id), decode_path_segment(vhost)
-    require_permission(get_api_rights(request), Permission.PEEK, broker, place)
+    require_permission(get_api_rights(request), Permission.PEEK, broker, place, decode_path_segment(name))
     return broker, place, decode_path_segment(name)
 
 

@@ -27,7 +27,7 @@ from brokers.topology.stored import load_packed_topology
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
-from dashboard.accounts.rights import Permission
+from dashboard.accounts.rights import ANY_QUEUE, Permission
 from dashboard.common.confirmations.api import PreviewOut
 from dashboard.common.failures import convert_broker_errors
 from dashboard.core.api.errors import ProblemError
@@ -39,6 +39,7 @@ from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.put_back import put_back_and_wait
 from dashboard.messages.actions.queue_protocol import set_queue_protocol
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
+from dashboard.messages.actions.team_limit import require_own_receivers
 from dashboard.messages.api import message_schemas as shapes
 from dashboard.messages.api.cross_site import reject_cross_site_request
 from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
@@ -173,7 +174,7 @@ def purge_queue(
                 preview=PreviewOut.from_preview(user, operations.preview_operation(user, broker, purge, values))
             )
         if query.confirm != queue:
-            require_permission(user.rights, Permission.PURGE, broker, place)
+            require_permission(user.rights, Permission.PURGE, broker, place, queue)
             raise ProblemError(409, f"The confirmation does not match {queue}. Nothing was deleted.")
         deleted = operations.run(user, broker, purge, values, query.to_consent()).deleted
     if deleted is None:
@@ -225,7 +226,7 @@ def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[sh
     """List the messages archived from a queue, oldest first. Requires the permission to peek."""
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
-    require_permission(person, Permission.PEEK, broker, query.vhost)
+    require_permission(person, Permission.PEEK, broker, query.vhost, query.queue)
     if query.safety_copies:
         messages = archive.open_safety_copies(get_api_actor(request), broker, query.vhost, query.queue)
     else:
@@ -256,7 +257,7 @@ def get_archived_message(
     row = ArchivedMessage.objects.filter(broker=broker, pk=letter_id, place__in=[Place.HERE, Place.COPY]).first()
     if row is None or not person.can_see_vhost(broker.pk, row.vhost):
         raise Http404("Archived message not found, or you don't have access to it.")
-    require_permission(person, Permission.PEEK, broker, row.vhost)
+    require_permission(person, Permission.PEEK, broker, row.vhost, row.queue)
     reader = get_masked_or_unmasked_content_reader(
         get_api_actor(request), broker, row.vhost, row.queue, query.reveal, digest=bytes(row.digest).hex()
     )
@@ -335,8 +336,9 @@ def _publish_messages_from_request(
 ) -> shapes.Published:
     actor, messages = get_api_actor(request), _parse_messages(body.messages)
     if body.dry_run:
-        require_permission(actor.rights, Permission.REPLAY, broker, vhost)
+        require_permission(actor.rights, Permission.REPLAY, broker, vhost, ANY_QUEUE)
         with convert_broker_errors(actor.rights, broker):
+            require_own_receivers(actor.rights, broker, vhost, exchange, messages, key)
             preview = PreviewOut.from_preview(actor, preview_publish(broker, vhost, exchange, messages, key))
         return shapes.Published(**{fate.value: 0 for fate in PublishStatus}, messages=[], preview=preview)
     outcomes: list[Told] = []

@@ -63,7 +63,7 @@ def predict_scan(request: HttpRequest, broker_id: int, vhost: str, name: str) ->
     """Predict how far a scan would get, without reading any messages. Requires the permission to peek."""
     broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
     rights = get_api_rights(request)
-    require_permission(rights, Permission.PEEK, broker, place)
+    require_permission(rights, Permission.PEEK, broker, place, queue)
     with convert_peek_errors_to_http(), convert_broker_errors(rights, broker):
         (info, plan), reach = plan_scan(broker, place, queue, MAX_MESSAGES)
     return {

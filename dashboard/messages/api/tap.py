@@ -96,7 +96,7 @@ def run_tap(request: HttpRequest, broker_id: int, body: TapIn) -> StreamingHttpR
     actor = get_api_actor(request)
     target = TapTarget(body.vhost, body.kind, body.name)
     tap = TapRequest(get_broker_or_404(actor.rights, broker_id), target, body.duration_s, body.reveal)
-    if not actor.rights.has_permission(Permission.REVEAL, broker_id, body.vhost):
+    if not actor.rights.has_permission(Permission.REVEAL, broker_id, body.vhost, target.queue):
         # With a reason, this records the attempt and raises, before the response has begun.
         get_masked_or_unmasked_content_reader(actor, tap.broker, body.vhost, body.name, body.reveal, scope="live tap")
     session = TapSession(actor, tap, partial(reload_rights, request))

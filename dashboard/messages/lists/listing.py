@@ -239,9 +239,9 @@ class DeadLetterQueueRow(Row):
     broker_id: int
 
     @property
-    def permission_scope(self) -> tuple[int, str]:
-        """The broker ID and vhost to check permissions against."""
-        return self.broker_id, self.vhost
+    def permission_scope(self) -> tuple[int, str, str]:
+        """The broker ID, vhost and queue to check permissions against."""
+        return self.broker_id, self.vhost, self.name
 
     @property
     def replay_url(self) -> str:
@@ -366,10 +366,11 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return extra template context for the list of dead-letter queues.
 
-        It lists the queues whose dead letters would be lost, and the vhosts in which the user may replay messages.
+        It lists the queues whose dead letters would be lost, and those from which the user may replay messages.
         """
         parts = self.load_rows(rights, all_facts).parts
-        places = {(part.broker_id, part.table.objects[row].vhost) for part in parts for row in part.visible.tolist()}
+        queues = ((part.broker_id, part.table.objects[row]) for part in parts for row in part.visible.tolist())
+        places = ((broker_id, queue.vhost, queue.name) for broker_id, queue in queues)
         groups = [
             group
             for group in find_queues_losing_dead_letters(build_visible_queue_rows(rights, all_facts).parts)
@@ -378,7 +379,7 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
         return {
             "lost": groups[:SHOWN],
             "more_lost": max(0, len(groups) - SHOWN),
-            "may_replay": sorted(place for place in places if rights.has_permission(Permission.REPLAY, *place)),
+            "may_replay": {place for place in places if rights.has_permission(Permission.REPLAY, *place)},
         }, {}
 
 

@@ -239,7 +239,7 @@ def measure_coverage(rights: Rights, visible: VisibleScans, *, is_search: bool =
         gap = Gap.UPDATING if place in updating else _find_gap(scan, missing, depth)
         if transfer.is_running and not place[3] and (missing or transfer.is_unfinished):
             gap = Gap.ARCHIVING
-        if gap and not rights.has_permission(Permission.PEEK, *place[:2]):
+        if gap and not rights.has_permission(Permission.PEEK, *place[:3]):
             gap = Gap.NO_PERMISSION
         pending = min(scanned, scan.pending) if scan and is_search else 0
         if pending:
@@ -273,7 +273,7 @@ def _choose_remedy(rights: Rights, place: _Place, depth: _Depth, gap: Gap | None
         return Remedy.SCAN
     if depth.can_be_collected and rights.is_global_admin:
         return Remedy.COLLECT
-    return Remedy.ARCHIVE if rights.has_permission(Permission.REPLAY, *place[:2]) else Remedy.SCAN
+    return Remedy.ARCHIVE if rights.has_permission(Permission.REPLAY, *place[:3]) else Remedy.SCAN
 
 
 def _fits_scan(line: QueueRowData) -> bool:

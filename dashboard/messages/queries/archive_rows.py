@@ -84,7 +84,7 @@ class ArchiveListing:
         return broker_id in self._brokers and self._rights.can_see_vhost(broker_id, vhost)
 
     def _may(self, permission: Permission, row: ArchiveRow) -> bool:
-        return self._rights.has_permission(permission, row.broker.pk, row.vhost)
+        return self._rights.has_permission(permission, row.broker.pk, row.vhost, row.queue)
 
     def _create_row(self, queue: _Queue) -> ArchiveRow:
         broker_id, vhost, name = queue

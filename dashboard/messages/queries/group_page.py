@@ -66,7 +66,7 @@ class CommonFieldValues:
 
 def get_failure_group_or_404(rights: Rights, broker: Broker, vhost: str, queue: str, key: str) -> FailureGroup:
     """Return a stored group of dead letters by its key. Raises Http404 or RefusedError."""
-    require_permission(rights, Permission.PEEK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost, queue)
     group = broker.failure_groups.filter(vhost=vhost, queue=queue, key=key).first()
     if group is None:
         raise Http404("This failure group does not exist. Peek at the queue to see its current groups.")

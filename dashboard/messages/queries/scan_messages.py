@@ -92,12 +92,12 @@ class SampleMessage:
 def get_allowed_actions(rights: Rights, scan: Scan, selection: Selection) -> AllowedActions:
     """Return the actions that the user may run on the selected messages."""
     query = parse_qsl(urlencode(build_query_params_for_action(scan, selection), doseq=True), keep_blank_values=True)
-    may_purge = rights.has_permission(Permission.PURGE, scan.broker_id, scan.vhost)
+    may_purge = rights.has_permission(Permission.PURGE, scan.broker_id, scan.vhost, scan.queue)
     queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
     detail = queues.filter(name=scan.queue).values_list("detail", flat=True).first()
     if not scan.is_archive and detail is not None and decode_queue_detail(bytes(detail)).type == "stream":
         unavailable = "Messages can’t be removed from a stream."
-    elif not rights.has_permission(Permission.REPLAY, scan.broker_id, scan.vhost):
+    elif not rights.has_permission(Permission.REPLAY, scan.broker_id, scan.vhost, scan.queue):
         unavailable = describe_missing_permission(rights, Permission.REPLAY, scan.broker, scan.vhost)
     else:
         collected = scan.is_archive and is_collected(scan.broker_id, scan.vhost, scan.queue)

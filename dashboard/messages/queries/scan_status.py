@@ -91,7 +91,7 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
 
     Raises RefusedError if the user lacks the peek permission.
     """
-    require_permission(rights, Permission.PEEK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost, queue)
     if is_archive:
         return _get_archive_status(broker, vhost, queue)
     # The job is read first. If it ends in between, the page polls once more instead of showing the old scan as final.

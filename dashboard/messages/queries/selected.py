@@ -138,7 +138,7 @@ def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> 
     Raises RefusedError or ScanUnavailableError.
     """
     vhost, queue = read_param(query, "vhost"), read_param(query, "name")
-    require_permission(rights, Permission.PEEK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost, queue)
     scan = find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive_requested(query))
     if scan is None:
         raise ScanUnavailableError

@@ -64,13 +64,13 @@ def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
         archives = list_archives(scope.broker_id, scope.vhost, scope.queue)
         found.archives = [one for one in archives if rights.can_see_vhost(one.broker_id, one.vhost)]
     for archive in found.archives:
-        if rights.has_permission(Permission.PEEK, archive.broker_id, archive.vhost):
+        if rights.has_permission(Permission.PEEK, archive.broker_id, archive.vhost, archive.queue):
             update_archive_scan(archive, may_wait=clock.monotonic() < end)
     kind = None if scope.is_archive is None else ScanKind.choose(is_archive=scope.is_archive)
     values = {"broker_id": scope.broker_id, "vhost": scope.vhost, "queue": scope.queue, "kind": kind}
     filters = {name: value for name, value in values.items() if value}
     for scan in get_current_scans().filter(**filters).select_related("broker").order_by("pk"):
-        if not rights.has_permission(Permission.PEEK, scan.broker_id, scan.vhost):
+        if not rights.has_permission(Permission.PEEK, scan.broker_id, scan.vhost, scan.queue):
             continue
         try:
             found.scans.append(refresh_scan(scan))
@@ -86,7 +86,7 @@ def load_searchable_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
     found = load_visible_scans(rights, scope)
     end = clock.monotonic() + _WAIT_S
     for copies in list_archives(scope.broker_id, scope.vhost, scope.queue, ScanKind.COPIES):
-        if rights.has_permission(Permission.PEEK, copies.broker_id, copies.vhost):
+        if rights.has_permission(Permission.PEEK, copies.broker_id, copies.vhost, copies.queue):
             update_archive_scan(copies, may_wait=clock.monotonic() < end)
             scans = get_queue_scans(*copies[:3]).filter(kind=ScanKind.COPIES, revision__gt=0)
             scan = scans.select_related("broker").first()

@@ -17,7 +17,7 @@ def reveal_url(context: template.RequestContext, message: MessageView) -> str:
         return ""
     broker_id = context["broker"].pk
     vhost, name = (str(template.Variable(f"queue.{part}").resolve(context)) for part in ("vhost", "name"))
-    if not get_request_rights(context.request).has_permission(Permission.REVEAL, broker_id, vhost):
+    if not get_request_rights(context.request).has_permission(Permission.REVEAL, broker_id, vhost, name):
         return ""
     query: dict[str, str | int] = {"vhost": vhost, "name": name, "position": message.number, "digest": message.digest}
     if message.archive_id:

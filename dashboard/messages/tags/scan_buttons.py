@@ -24,5 +24,6 @@ def scan_buttons(
         "plan": plan,
         "next_url": next_url,
         "offers_collecting": is_too_long and rights.is_global_admin and not plan.consumers,
-        "offers_archiving": is_too_long and rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost),
+        "offers_archiving": is_too_long
+        and rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost, queue.name),
     }

@@ -21,6 +21,7 @@ from brokers.messages.store.contents import read_content
 from brokers.messages.store.notes import count_restored_messages
 from brokers.messages.store.storage import get_messages_with_content
 from brokers.registry.models import Broker
+from brokers.teams.ownership import load_owners
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
@@ -72,7 +73,7 @@ def download_archived_message(request: HttpRequest, archive_id: int) -> HttpResp
     """Download an archived message as a line of JSON."""
     rights = get_request_rights(request)
     row = get_object_or_404(get_messages_with_content().select_related("broker"), pk=archive_id)
-    require_permission(rights, Permission.PEEK, row.broker, row.vhost)
+    require_permission(rights, Permission.PEEK, row.broker, row.vhost, row.queue)
     content = load_content_reader(row.queue).read(read_content(row))
     return download_one_message(request, content, row.pk, get_archive_url(row.broker_id, row.vhost, row.queue))
 
@@ -97,7 +98,10 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     count = int(max(0, queue.get_metric("ready"))) if count is None else count
     if not count:
         return render_action_error(request, "Archive", "The queue has no ready messages.", back_url)
-    context = {"broker": broker, "queue": queue, "count": count, "facts": [("Queue", queue.name)], "back_url": back_url}
+    facts = [("Queue", queue.name)]
+    if team := load_owners().get_team(broker, queue.vhost, queue.name):
+        facts.append(("Owner", team.name))
+    context = {"broker": broker, "queue": queue, "count": count, "facts": facts, "back_url": back_url}
     return render(request, "messages/move_to_archive.html", context)
 
 
@@ -112,7 +116,7 @@ def act_on_archive(request: HttpRequest, broker_id: int, permission: Permission)
     """Show a dialog that puts back or deletes the selected archived messages. Deleting works without the broker."""
     rights, query = get_request_rights(request), request.GET.copy()
     broker, vhost = get_broker_or_404(rights, broker_id), read_param(query, "vhost")
-    require_permission(rights, permission, broker, vhost)
+    require_permission(rights, permission, broker, vhost, read_param(query, "name"))
     verb = "Delete" if permission is Permission.PURGE else "Put back"
     query["archived"], back_url = "1", get_archive_url(broker.pk, vhost, read_param(query, "name"))
     try:

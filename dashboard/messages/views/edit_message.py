@@ -60,13 +60,13 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhost = remove_nul_characters(request.GET.get("vhost", ""))
-    require_permission(rights, Permission.PEEK, broker, vhost)
     source = ReplaySpec(vhost, read_param(request.GET, "name"))
+    require_permission(rights, Permission.PEEK, broker, vhost, source.queue)
     access = authorize_replay(get_request_actor(request), JobRequest(broker, source, broker))
     back_url = build_dead_letters_url(broker.pk, vhost, request.GET.get("name", ""))
     try:
         original = (
-            _load_message_from_archive(request, broker, vhost)
+            _load_message_from_archive(request, broker, source)
             if "letter" in request.GET
             else _load_message_from_queue_scan(request, broker)
         )
@@ -149,12 +149,10 @@ def _infer_source_queue(broker: Broker, original: OriginalMessage) -> str:
     return queue
 
 
-def _load_message_from_archive(request: HttpRequest, broker: Broker, vhost: str) -> OriginalMessage:
-    row = get_object_or_404(
-        ArchivedMessage, pk=parse_id(request.GET["letter"]), broker=broker, vhost=vhost, place=Place.HERE
-    )
-    message = read_content(row)
-    return OriginalMessage(vhost, row.queue, bytes(row.digest).hex(), message, is_archived=True)
+def _load_message_from_archive(request: HttpRequest, broker: Broker, source: ReplaySpec) -> OriginalMessage:
+    rows = ArchivedMessage.objects.filter(broker=broker, vhost=source.vhost, queue=source.queue, place=Place.HERE)
+    row = get_object_or_404(rows, pk=parse_id(request.GET["letter"]))
+    return OriginalMessage(row.vhost, row.queue, bytes(row.digest).hex(), read_content(row), is_archived=True)
 
 
 def _load_message_from_queue_scan(request: HttpRequest, broker: Broker) -> OriginalMessage:

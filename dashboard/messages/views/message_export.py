@@ -59,7 +59,9 @@ def render_export(
         "count": sum(export.count for export in exports),
         "too_large": sum(export.too_large for export in exports),
         "has_masks": has_masks,
-        "may_reveal": all(actor.rights.has_permission(Permission.REVEAL, one.broker_id, one.vhost) for one in scans),
+        "may_reveal": all(
+            actor.rights.has_permission(Permission.REVEAL, one.broker_id, one.vhost, one.queue) for one in scans
+        ),
         "reveal_form": ExportRevealForm(),
         "hidden": [(name, value) for name, values in request.GET.lists() for value in values],
         "facts": facts,

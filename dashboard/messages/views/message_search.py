@@ -94,7 +94,9 @@ def _offer_replay(rights: Rights, result: SearchResult) -> str:
     scan = result.scan
     if result.is_waiting:
         return _build_replay_url(rights, scan, Selection(digests=(result.digest,)))
-    if result.undo_job_id is None or not rights.has_permission(Permission.REPLAY, scan.broker_id, scan.vhost):
+    if result.undo_job_id is None or not rights.has_permission(
+        Permission.REPLAY, scan.broker_id, scan.vhost, scan.queue
+    ):
         return ""
     values = {"vhost": scan.vhost, "name": scan.queue, "undo_of": result.undo_job_id, "digest": result.digest}
     return reverse("pages:replay_selection", args=[scan.broker_id], query=values)

@@ -20,7 +20,7 @@ from brokers.rabbitmq.amqp.raw_message import InvalidMessageError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
-from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.accounts.rights import ANY_QUEUE, Permission, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import (
     ConfirmationPrompt,
@@ -69,7 +69,9 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @csrf_protect
 def _handle_post(request: HttpRequest, broker: Broker, vhost: str) -> HttpResponse:
     form = PublishForm(request.POST)
-    if not form.is_valid() and get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost):
+    if not form.is_valid() and get_request_rights(request).has_permission(
+        Permission.REPLAY, broker.pk, vhost, ANY_QUEUE
+    ):
         return _render_publish_form(request, broker, vhost, form)
     try:
         done = _publish_message(request, broker, vhost, form)
@@ -109,7 +111,7 @@ def _render_publish_form(
 ) -> HttpResponse:
     """Render the publish form. Set `unread` if the request body was too large for Django to parse."""
     rights = get_request_rights(request)
-    may = rights.has_permission(Permission.REPLAY, broker.pk, vhost)
+    may = rights.has_permission(Permission.REPLAY, broker.pk, vhost, ANY_QUEUE)
     queue = form.target_queue
     receivers = ""
     if queue and not prompt:

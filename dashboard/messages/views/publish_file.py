@@ -23,7 +23,7 @@ from brokers.messages.files.read import check_file_size
 from brokers.messages.sending.publishing.publisher import PublishStatus
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
-from dashboard.accounts.rights import Permission
+from dashboard.accounts.rights import ANY_QUEUE, Permission
 from dashboard.common.confirmations.contract import (
     ConfirmationRequiredError,
     Consent,
@@ -52,7 +52,7 @@ def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the form. A POST previews the file, or publishes it if the request has the preview's token."""
     broker, vhost = get_broker_and_vhost(request, broker_id)
     actor = get_request_actor(request)
-    require_permission(actor.rights, Permission.REPLAY, broker, vhost)
+    require_permission(actor.rights, Permission.REPLAY, broker, vhost, ANY_QUEUE)
     is_post = request.method == "POST"
     form = PublishFileForm(request.POST, request.FILES) if is_post else PublishFileForm(initial=request.GET.dict())
     context = {"broker": broker, "vhost": vhost, "form": form, "back_url": get_back_url(request, broker, vhost)}
@@ -107,7 +107,9 @@ def publish_job_page(request: HttpRequest, broker_id: int, job_id: int) -> HttpR
     job = get_object_or_404(Job, pk=job_id, kind=publish_job.KIND, broker=broker)
     vhost = job.params["vhost"]
     require_vhost_access(rights, broker, vhost)
-    require_permission(rights, Permission.REPLAY, broker, vhost)
+    require_permission(
+        rights, Permission.REPLAY, broker, vhost, publish_job.get_queue_for_permission_check(rights, job)
+    )
     if request.method == "POST":
         try:
             publish_job.stop_publish_job(get_request_actor(request), job)

@@ -29,7 +29,7 @@ def queue_protocol_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
         set_queue_protocol(actor, broker, queue.vhost, queue.name, protocol, accepts_differences=accepts)
         messages.success(request, "Saved. Peek again before you select messages.")
         return redirect(back_url)
-    require_permission(actor.rights, Permission.REPLAY, broker, queue.vhost)
+    require_permission(actor.rights, Permission.REPLAY, broker, queue.vhost, queue.name)
     context = {
         "broker": broker,
         "queue": queue,

@@ -74,8 +74,8 @@ class _ReplayDialog:
         self.queue = self.spec.queue
         self.undo_of = parse_id(read_param(params, "undo_of"))
         self.is_archive = bool(self.undo_of) or is_archive_requested(params)
-        self.may_peek = self._rights.has_permission(Permission.PEEK, broker.pk, self.vhost)
-        self.may_purge = self._rights.has_permission(Permission.PURGE, broker.pk, self.vhost)
+        self.may_peek = self._rights.has_permission(Permission.PEEK, broker.pk, self.vhost, self.queue)
+        self.may_purge = self._rights.has_permission(Permission.PURGE, broker.pk, self.vhost, self.queue)
         polled = find_queue(self._rights, broker.pk, self.vhost, self.queue, clock.now_ms())
         self.has_dead_letters = polled is None or polled.detail.is_dead_letter_queue or "scan" in params
         self.form = ReplayForm(params, type(self.spec), has_source_queue=self.has_dead_letters or self.is_archive)

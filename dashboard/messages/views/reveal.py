@@ -47,9 +47,9 @@ def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(rights, broker_id)
     vhost, queue, digest = (remove_nul_characters(request.GET.get(name, "")) for name in ("vhost", "name", "digest"))
     require_vhost_access(rights, broker, vhost)
-    require_permission(rights, Permission.PEEK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost, queue)
     if request.method == "GET":
-        require_permission(rights, Permission.REVEAL, broker, vhost)
+        require_permission(rights, Permission.REVEAL, broker, vhost, queue)
     form = RevealForm(request.POST if request.method == "POST" else None)
     context: dict[str, Any] = {
         "form": form,
@@ -112,7 +112,7 @@ def reveal_replay_ledger(request: HttpRequest, replay_id: int) -> HttpResponse:
     replay = get_replay_or_404(rights, replay_id)
     if request.method == "GET":
         for permission in (Permission.PEEK, Permission.REVEAL):
-            require_permission(rights, permission, replay.job.broker, replay.spec.vhost)
+            require_permission(rights, permission, replay.job.broker, replay.spec.vhost, replay.spec.queue)
     form = LedgerRevealForm(request.POST if request.method == "POST" else None)
     context: dict[str, Any] = {"form": form, "replay": replay}
     if form.is_valid():

@@ -33,7 +33,7 @@ def safety_copies_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(actor.rights, broker_id)
     vhost = read_param(request.GET, "vhost")
     queue = read_param(request.GET, "name")
-    require_permission(actor.rights, Permission.PEEK, broker, vhost)
+    require_permission(actor.rights, Permission.PEEK, broker, vhost, queue)
     rows = _filter_by_replay(request, archive.open_safety_copies(actor, broker, vhost, queue))
     ids = list(rows.values_list("pk", flat=True))
     page = Paginator(ids, _PAGE_SIZE).get_page(request.GET.get("page"))
@@ -46,8 +46,8 @@ def safety_copies_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "found": {"read": len(ids)},
         "last_id": max(ids, default=0),
         "shown": list(zip_longest(views, [view.number for view in views[1:]])),
-        "may_move": actor.rights.has_permission(Permission.REPLAY, broker.pk, vhost),
-        "may_delete": actor.rights.has_permission(Permission.PURGE, broker.pk, vhost),
+        "may_move": actor.rights.has_permission(Permission.REPLAY, broker.pk, vhost, queue),
+        "may_delete": actor.rights.has_permission(Permission.PURGE, broker.pk, vhost, queue),
     }
     return render(request, "messages/safety_copies/page.html", context)
 
@@ -59,7 +59,7 @@ def act_on_safety_copies(request: HttpRequest, broker_id: int, permission: Permi
     broker = get_broker_or_404(actor.rights, broker_id)
     vhost = read_param(request.GET, "vhost")
     queue = read_param(request.GET, "name")
-    require_permission(actor.rights, permission, broker, vhost)
+    require_permission(actor.rights, permission, broker, vhost, queue)
     rows = _filter_by_replay(request, get_queue_copies(broker, vhost, queue))
     ids = tuple(rows.filter(pk__lte=parse_id(request.GET.get("last", ""))).values_list("pk", flat=True))
     selection = archive.ArchiveSelection(vhost, queue, ids, is_copies=True)

@@ -95,7 +95,8 @@ def build_scan_context(broker: Broker, vhost: str, queue: str, status: ScanStatu
 
 
 def redirect_to_collected(request: HttpRequest, broker_id: int) -> HttpResponse | None:
-    may_peek = get_request_rights(request).has_permission(Permission.PEEK, broker_id, read_param(request.GET, "vhost"))
+    place = read_param(request.GET, "vhost"), read_param(request.GET, "name")
+    may_peek = get_request_rights(request).has_permission(Permission.PEEK, broker_id, *place)
     if may_peek and means_collected_messages(broker_id, request.GET):
         return redirect(f"{request.get_full_path()}&archived=1")
     return None
@@ -109,7 +110,7 @@ def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: V
     asks for what is left in RabbitMQ.
     """
     rights = get_request_rights(request)
-    can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost)
+    can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost, queue.name)
     collected_count = count_collected(broker.pk, queue.vhost, queue.name)
     if can_peek and collected_count is not None and request.GET.get("archived") != "0":
         return render_archived_groups_page(request, broker, queue.vhost, queue.name)
@@ -121,8 +122,9 @@ def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: V
         "queue_url": build_queue_url(broker.pk, queue.vhost, queue.name),
         "left": find_leftover_temporary_policy(broker, queue.vhost, queue.name),
         "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count() if can_peek else 0,
-        "may_purge": rights.has_permission(Permission.PURGE, broker.pk, queue.vhost) and queue.detail.type != "stream",
-        "may_replay": rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost)
+        "may_purge": rights.has_permission(Permission.PURGE, broker.pk, queue.vhost, queue.name)
+        and queue.detail.type != "stream",
+        "may_replay": rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost, queue.name)
         and queue.detail.type != "stream",
     }
     if status.scan is not None:
@@ -145,7 +147,7 @@ def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str
         "unscanned": max(0, rows.count() - status.remaining_count),
         "copy_count": get_queue_copies(broker, vhost, name).count(),
         "restored": count_restored_messages(rows),
-        "may_replay": get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost),
+        "may_replay": get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost, name),
         "polled_depth": None,
     }
     if context["is_collected"]:
@@ -175,8 +177,9 @@ def _get_place(request: HttpRequest, broker_id: int) -> tuple[Broker, str, str]:
     """Return the broker, vhost and queue name in the URL. Requires the peek permission."""
     rights, vhost = get_request_rights(request), read_param(request.GET, "vhost")
     broker = get_broker_or_404(rights, broker_id)
-    require_permission(rights, Permission.PEEK, broker, vhost)
-    return broker, vhost, read_param(request.GET, "name")
+    name = read_param(request.GET, "name")
+    require_permission(rights, Permission.PEEK, broker, vhost, name)
+    return broker, vhost, name
 
 
 def _get_back_url(request: HttpRequest, broker: Broker, vhost: str, name: str) -> str:
@@ -203,7 +206,7 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
         return redirect(_get_back_url(request, *place))
     queue, broker = get_queue_or_404(request, broker_id)
     rights = get_request_rights(request)
-    require_permission(rights, Permission.PEEK, broker, queue.vhost)
+    require_permission(rights, Permission.PEEK, broker, queue.vhost, queue.name)
     back_url = _get_back_url(request, broker, queue.vhost, queue.name)
     is_confirmed = "confirmed" in request.POST
     if not is_confirmed:
@@ -302,11 +305,11 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def _fetch_peek_notice_for_scan(rights: Rights, broker: Broker, queue: VisibleQueue) -> PeekNotice:
-    can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost)
+    can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost, queue.name)
     missing = "" if can_peek else describe_missing_permission(rights, Permission.PEEK, broker, queue.vhost)
     sees_all = queue.facts.sees_all_vhosts
     notice = fetch_peek_notice(broker, queue.vhost, queue.name, MAX_MESSAGES, missing, sees_all_vhosts=sees_all)
-    if rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
+    if rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost, queue.name):
         return notice
     return notice.without_archiving(describe_missing_permission(rights, Permission.REPLAY, broker, queue.vhost))
 

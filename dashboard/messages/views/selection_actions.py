@@ -50,7 +50,7 @@ def render_redelivery_warning(request: HttpRequest, broker_id: int) -> HttpRespo
     """Render the warning that an action uses up redeliveries in a queue, or nothing if it doesn't."""
     rights = get_request_rights(request)
     broker, vhost = get_broker_or_404(rights, broker_id), read_param(request.GET, "vhost")
-    require_permission(rights, Permission.REPLAY, broker, vhost)
+    require_permission(rights, Permission.REPLAY, broker, vhost, read_param(request.GET, "name"))
     queue, removed_count = read_param(request.GET, "name"), parse_message_count(request.GET.get("removed", ""))
     warning = fetch_redelivery_warning(broker, vhost, queue, removed_count) if vhost and queue else ""
     return render(request, "common/confirmations/warning.html", {"warning": warning})

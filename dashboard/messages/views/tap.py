@@ -24,7 +24,7 @@ def tap_page(request: HttpRequest, broker_id: int, kind: Literal["queue", "excha
     broker = get_broker_or_404(rights, broker_id)
     target = TapTarget(request.GET.get("vhost", ""), kind, request.GET.get("name", ""))
     require_vhost_access(rights, broker, target.vhost)
-    may_reveal = rights.has_permission(Permission.REVEAL, broker.pk, target.vhost)
+    may_reveal = rights.has_permission(Permission.REVEAL, broker.pk, target.vhost, target.queue)
     context: dict[str, Any] = {
         "broker": broker,
         "target": target,

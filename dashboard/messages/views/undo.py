@@ -31,7 +31,7 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
             started = start_undo_put_back(actor, replay.job, skips_returned="skip_returned" in request.POST)
             return redirect("pages:replay", started.pk)
         broker, count = require_undo_copies(replay.job)
-        require_permission(actor.rights, Permission.REPLAY, broker, replay.spec.vhost)
+        require_permission(actor.rights, Permission.REPLAY, broker, replay.spec.vhost, replay.spec.queue)
         returned = count_returned_originals(replay.job.pk).total()
     except (ActionRefusedError, JobError, MessagesError) as error:
         return render_action_error(request, "Put back", str(error), back_url)

@@ -85,7 +85,8 @@ def run_bulk_operation(
                 Step(operation.name, add_default_close_reason(actor, operation.validate_input_with_defaults(target)))
                 for target in batch.targets
             ]
-            require_permission(actor, broker, operation.name, operation, steps[0].values)
+            for step in steps:
+                require_permission(actor, broker, operation.name, operation, step.values)
             with failures.convert_broker_errors(actor.rights, broker):
                 if broker.pk not in counters:
                     counters[broker.pk] = stack.enter_context(QueueCounter(broker, patient=True))
@@ -126,7 +127,7 @@ def _run_batch(
     subject = names[0] if len(names) == 1 else f"{len(names):,} {operation.object_kind_plural}"
     place = {"vhost": steps[0].values["vhost"], "name": subject}
     intent = {"names": names[:_AUDITED_NAMES], **allowance.to_audit_log_details()}
-    with audit_operation(actor, broker, operation.name, operation, place, **intent) as done:
+    with audit_operation(actor, broker, operation.name, operation, place, names, **intent) as done:
         if len(steps) > step_report.AT_ONCE:
             return _create_job(actor, broker, steps, allowance, done)
         report = OperationTotals(len(steps))

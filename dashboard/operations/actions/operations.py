@@ -1,6 +1,6 @@
 """Previews and runs a single broker operation for the pages, the API and the MCP tools."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -140,19 +140,26 @@ def require_permission(
     actor: Actor, broker: Broker, action: str, operation: Operation, values: Mapping[str, Any]
 ) -> None:
     """Check that the user may run the operation. If not, record the refusal in the audit log and raise RefusedError."""
-    if not can_run_operation(actor.rights, operation, broker.pk, values.get("vhost", "")):
+    if not can_run_operation(actor.rights, operation, broker.pk, values.get("vhost", ""), values.get("name")):
         with audit_operation(actor, broker, action, operation, values):
             raise ActionRefusedError("You don't have permission for this operation.")
 
 
 @contextmanager
 def audit_operation(
-    actor: Actor, broker: Broker, action: str, operation: Operation, values: Mapping[str, Any], **more: Any
+    actor: Actor,
+    broker: Broker,
+    action: str,
+    operation: Operation,
+    values: Mapping[str, Any],
+    objects: Sequence[str] = (),
+    **more: Any,
 ) -> Iterator[AuditedAction]:
     """Check that the user may run `operation`, and record the `with` block's outcome in the audit log.
 
-    A BrokerError in the block is re-raised as ActionRefusedError.
+    `objects` has the names of a bulk operation. A BrokerError in the block is re-raised as ActionRefusedError.
     """
+    queues = objects or [values.get("name")] if operation.kind == "queue" else ()
     with (
         failures.convert_broker_errors(actor.rights, broker),
         act(
@@ -161,6 +168,7 @@ def audit_operation(
             **get_requirements(operation),
             broker=broker,
             vhost=values.get("vhost", ""),
+            queues=queues,
             also=PermissionTarget(broker) if operation.right is RequiredPermission.MANAGE_BROKER else None,
             subject=describe_changed_object(values),
             intent={"values": dict(values), **more},

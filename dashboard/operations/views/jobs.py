@@ -31,7 +31,8 @@ def operation_job_page(request: HttpRequest, broker_id: int, job_id: int) -> Htt
     elif not rights.can_see_whole_broker(broker.pk):
         raise Http404("There is no such job.")
     operation = OPERATIONS[job.params["operation"]]
-    allowed = can_run_operation(rights, operation, broker.pk, job.params["vhost"])
+    names = [name for _, name, _ in job.team_queues or ()] or [None]
+    allowed = all(can_run_operation(rights, operation, broker.pk, job.params["vhost"], name) for name in names)
     if request.method == "POST":
         if not allowed:
             raise RefusedError("Canceling this job requires the same permission as starting it.")

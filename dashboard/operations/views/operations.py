@@ -62,7 +62,9 @@ def operation_form_page(request: HttpRequest, broker_id: int, name: str) -> Http
     state = FormState(get_request_actor(request), broker, operation, params)
     cancel_url = back or get_operation_target_url(broker.pk, operation, params)
     if request.method == "GET":
-        state.fill_missing_values(from_broker=can_run_operation(rights, operation, broker_id, vhost))
+        state.fill_missing_values(
+            from_broker=can_run_operation(rights, operation, broker_id, vhost, params.get("name"))
+        )
         return _render_operation_form(request, state, back, cancel_url)
     try:
         flash_operation_result(request, broker, state.submit(parse_posted_confirmation(request)))
@@ -87,7 +89,7 @@ def _render_operation_form(
     rejected: ConfirmationRequiredError | None = None,
 ) -> HttpResponse:
     rights, broker, operation, vhost = state.actor.rights, state.broker, state.operation, state.texts.get("vhost", "")
-    allowed = can_run_operation(rights, operation, broker.pk, vhost)
+    allowed = can_run_operation(rights, operation, broker.pk, vhost, state.texts.get("name"))
     asked = rejected or (state.preview_deletion() if allowed and state.is_delete_confirmation else None)
     vhosts = list_allowed_vhosts(rights, broker.pk, operation)
     [facts] = list_broker_states(rights, clock.now_ms(), [broker.pk])

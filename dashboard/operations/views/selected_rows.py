@@ -130,7 +130,7 @@ def _collect_selected_rows(
             if (
                 (whole_row or key in ticked)
                 and listing.supports_operation(line, operation)
-                and can_run_operation(rights, operation, line.broker_id, values["vhost"])
+                and can_run_operation(rights, operation, line.broker_id, values["vhost"], values.get("name"))
             ):
                 chosen.things[line.broker_id, values["vhost"]].append(values)
                 chosen.keys.append(key)

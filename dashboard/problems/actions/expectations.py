@@ -102,7 +102,7 @@ def set_work_pattern(
     intent = {"reason": reason}
     with (
         act(
-            actor, "queue.work_pattern", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=name, intent=intent
+            actor, "queue.work_pattern", needs=Role.OPERATOR, broker=broker, vhost=vhost, queues=[name], intent=intent
         ) as done,
         transaction.atomic(),
     ):
@@ -139,4 +139,13 @@ def _audit(actor: Actor, action: str, row: Silence) -> AbstractContextManager[Au
     subject = row.title if is_for_operators(row) else row.name or row.title
     terms = {name: getattr(row, name) for name in ("reason", "level", "unit", "recurring")}
     intent = {"problem": row.title, "code": row.fault, "up_to": row.known_up_to, **terms}
-    return act(actor, action, needs=Role.OPERATOR, broker=row.broker, vhost=row.vhost, subject=subject, intent=intent)
+    return act(
+        actor,
+        action,
+        needs=Role.OPERATOR,
+        broker=row.broker,
+        vhost=row.vhost,
+        queues=row.queues,
+        subject=subject,
+        intent=intent,
+    )

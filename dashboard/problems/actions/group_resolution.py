@@ -17,7 +17,7 @@ def set_group_resolved(actor: Actor, group: FailureGroup, *, resolved: bool) -> 
         permission=Permission.PEEK,
         broker=group.broker,
         vhost=group.vhost,
-        subject=group.queue,
+        queues=[group.queue],
         intent={"group": group.key, "resolved": resolved},
     ) as done:
         state = GroupState.RESOLVED if resolved else GroupState.OPEN

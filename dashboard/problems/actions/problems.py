@@ -174,6 +174,7 @@ def _audit_problem_action(
         needs=Role.OPERATOR,
         broker=first.broker,
         vhost=first.fault.vhost,
+        queues=[] if intent.get("scope") == SilenceScope.VHOST else [one.fault.queue for one in problems],
         subject=names[0] if len(problems) == 1 else f"{len(problems):,} problems",
         intent={"problem": first.title, "keys": [one.fault.key for one in listed], "names": names, **intent},
     )

@@ -112,7 +112,7 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
             for vhost, name in problem.queues
             if problem.fault.kind != "queue" and rights.can_see_vhost(problem.broker.pk, vhost)
         ),
-        may_peek=rights.has_permission(Permission.PEEK, problem.broker.pk, problem.fault.vhost),
+        may_peek=rights.has_permission(Permission.PEEK, problem.broker.pk, problem.fault.vhost, problem.fault.queue),
         exceptions=tuple((one, build_replay_url(rights, row, [one])) for one in row.failures[:3]),
         peek=build_peek_offer(rights, row, now_ms),
     )

@@ -22,9 +22,10 @@ from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
-from dashboard.accounts.rights import Rights, Role
+from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.problems.queries.filters import group_similar_problems
+from dashboard.problems.queries.grants import can_acknowledge_and_silence
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.teams.queries.directory import VisibleTeams
 
@@ -135,11 +136,7 @@ def list_other_members(rights: Rights, problem: Problem, now_ms: int) -> list[Pr
     if incident is None:
         return []
     members = (one for one in listed if one.incident and one.incident.key == incident.key)
-    return [
-        one
-        for one in members
-        if one.fault != problem.fault and rights.has_role(Role.OPERATOR, one.broker.pk, one.fault.vhost or None)
-    ]
+    return [one for one in members if one.fault != problem.fault and can_acknowledge_and_silence(rights, one)]
 
 
 def list_rules_that_keep_firing(problems: Iterable[Problem]) -> list[str]:

@@ -16,7 +16,7 @@ from brokers.messages.models import Scan, ScanGroup, ScanKind
 from brokers.notifications.text.exceptions import format_exception
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import is_failing_work
-from dashboard.accounts.rights import Permission, Rights
+from dashboard.accounts.rights import ANY_QUEUE, Permission, Rights
 
 # Messages fail for a while before the failures become a problem.
 _LEAD_MS = 600_000
@@ -50,7 +50,7 @@ class FailureReader:
     def list_failures(self, problems: Sequence[Problem], since_ms: int) -> tuple[Failure, ...]:
         """Return the failure groups of a problem or a queue's incident: current before old, and new before known."""
         first = problems[0]
-        may_peek = self._rights.has_permission(Permission.PEEK, first.fault.broker_id, first.fault.vhost)
+        may_peek = self._rights.has_permission(Permission.PEEK, first.fault.broker_id, first.fault.vhost, ANY_QUEUE)
         new_ids = {parse_failure_group_id(one.fault.code) for one in problems} - {0}
         includes_known = may_peek and any(map(is_failing_work, problems))
         if first.status is ProblemStatus.RESOLVED or not (new_ids or includes_known):
@@ -70,17 +70,21 @@ class FailureReader:
             known = rows.filter(recent, group__silence=None).exclude(group__in=new_ids)
             found += [one for one in known[:_MAX_KNOWN_GROUPS] if self._belongs_to(one, first.source_queue)]
         found += new.exclude(recent)
-        return tuple(self._build_failure(one, may_peek=may_peek) for one in found)
+        return tuple(map(self._build_failure, found))
 
     def _belongs_to(self, scanned: ScanGroup, queue: str) -> bool:
-        summary = _decrypt_summary(scanned)
+        summary = self._read_summary(scanned)
         if summary is None or not queue:
             return False
         return queue in {scanned.scan.queue, summary.source_queue}
 
-    def _build_failure(self, scanned: ScanGroup, *, may_peek: bool) -> Failure:
+    def _read_summary(self, scanned: ScanGroup) -> GroupSummary | None:
+        may_peek = self._rights.has_permission(Permission.PEEK, *scanned.scan.place)
+        return _decrypt_summary(scanned) if may_peek else None
+
+    def _build_failure(self, scanned: ScanGroup) -> Failure:
         scan = scanned.scan
-        summary = _decrypt_summary(scanned) if may_peek else None
+        summary = self._read_summary(scanned)
         if summary is None or not self._is_readable(scan, scan.version):
             return Failure(scan, scanned.group.key, scanned.count)
         return Failure(scan, scanned.group.key, scanned.count, summary.title, format_exception(summary))

@@ -15,4 +15,5 @@ def get_visibility(rights: Rights, broker_id: int) -> Visibility:
 
 
 def can_acknowledge_and_silence(rights: Rights, problem: Problem) -> bool:
-    return rights.has_role(Role.OPERATOR, problem.fault.broker_id, problem.fault.vhost or None)
+    fault = problem.fault
+    return rights.has_role(Role.OPERATOR, fault.broker_id, fault.vhost or None, fault.queue)

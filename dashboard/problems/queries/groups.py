@@ -85,9 +85,7 @@ def hash_members(problems: Sequence[Problem]) -> str:
 
 def select_operable_problems(rights: Rights, problems: Sequence[Problem]) -> list[Problem]:
     """Return the problems of one broker that the user may acknowledge and silence."""
-    examples = {problem.fault.vhost: problem for problem in problems}
-    vhosts = {vhost for vhost, problem in examples.items() if can_acknowledge_and_silence(rights, problem)}
-    return [problem for problem in problems if problem.fault.vhost in vhosts]
+    return [problem for problem in problems if can_acknowledge_and_silence(rights, problem)]
 
 
 def describe_incident(problems: Sequence[Problem]) -> str:

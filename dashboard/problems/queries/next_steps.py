@@ -14,7 +14,7 @@ from brokers.messages.index.selection import Selection
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.problems.queue_incidents import is_failing_work
 from brokers.status.outcomes import get_queue_outcomes
-from dashboard.accounts.rights import Permission, Rights
+from dashboard.accounts.rights import ANY_QUEUE, Permission, Rights
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.messages.queries.scan_messages import get_allowed_actions
 from dashboard.messages.queries.scan_status import ScanStatus, get_scan_status
@@ -42,11 +42,11 @@ def build_peek_offer(rights: Rights, row: ProblemRow, now_ms: int) -> PeekOffer 
     """Return None if the user can't peek, or if following already keeps the exceptions current."""
     broker = row.problem.broker
     vhost = row.problem.fault.vhost
-    if row.ended_ms or not rights.has_permission(Permission.PEEK, broker.pk, vhost):
+    if row.ended_ms or not rights.has_permission(Permission.PEEK, broker.pk, vhost, ANY_QUEUE):
         return None
     name = row.failures[0].scan.queue if row.failures else _find_dead_letter_queue(row)
     queue = find_queue(rights, broker.pk, vhost, name, now_ms) if name else None
-    if queue is None:
+    if queue is None or not rights.has_permission(Permission.PEEK, broker.pk, vhost, name):
         return None
     following = get_auto_scan_status(broker, vhost, name)
     if following.is_collected or (following.state == "enabled" and row.failures):
@@ -83,7 +83,7 @@ def list_next_steps(rights: Rights, row: ProblemRow) -> tuple[tuple[str, str], .
 
 def _build_dead_letter_links(rights: Rights, row: ProblemRow) -> dict[str, str]:
     fault = row.problem.fault
-    if not rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost):
+    if not rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost, ANY_QUEUE):
         return {}
     if row.ended_ms or not row.exception:
         queue = _find_dead_letter_queue(row)

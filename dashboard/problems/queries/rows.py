@@ -130,7 +130,9 @@ def _build_row(
     )
     links = finding.links if finding and may_fix else ()
     if fault.is_failure_group and (source := finding or occurrence):
-        links = source.links if rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost) else ()
+        links = (
+            source.links if rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost, fault.queue) else ()
+        )
     is_broker_down = facts.condition is Condition.UNREACHABLE and not facts.no_room
     return ProblemRow(
         problem=problem,

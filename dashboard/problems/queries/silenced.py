@@ -166,7 +166,7 @@ def _read_work_patterns(rights: Rights, brokers: Mapping[int, Broker], vhost: st
             reason=profile.work_reason,
             author=profile.changed_by,
             created_ms=profile.changed_ms,
-            edit_url=edit_url if rights.has_role(Role.OPERATOR, profile.broker_id, profile.vhost) else "",
+            edit_url=edit_url if rights.has_role(Role.OPERATOR, profile.broker_id, profile.vhost, profile.name) else "",
         )
 
 

@@ -158,7 +158,7 @@ def _get_requested_problems(request: HttpRequest, broker_id: int, key: str, grou
                 messages.info(request, f"Skipped {format_quantity(skipped, 'problem')} outside your operator role.")
             problems = operable
     if problems and request.method == "GET":
-        require_role(rights, Role.OPERATOR, broker, problems[0].fault.vhost)
+        require_role(rights, Role.OPERATOR, broker, problems[0].fault.vhost, problems[0].fault.queue)
     return problems
 
 

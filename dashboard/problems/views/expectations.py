@@ -29,7 +29,7 @@ def expect_work_pattern(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(rights, broker_id)
     vhost = replace_nul_characters(request.GET.get("vhost", ""))
     name = replace_nul_characters(request.GET.get("name", ""))
-    require_role(rights, Role.OPERATOR, broker, vhost)
+    require_role(rights, Role.OPERATOR, broker, vhost, name)
     queue = find_queue(rights, broker_id, vhost, name, clock.now_ms())
     # A profile outlives its queue.
     profile = QueueProfile.objects.filter(broker=broker, vhost=vhost, name=name).first()

@@ -52,15 +52,18 @@ def get_allowed_actions(request: HttpRequest, queue: VisibleQueue) -> dict[str, 
         return {"see_access": is_operator}
     has_replicas = detail.type == "quorum" and len(facts.nodes) > 1
     operations = list_allowed_operations(
-        rights, facts.id, queue.vhost, (*_OPERATIONS, *(_REPLICA_OPERATIONS if has_replicas else ()))
+        rights, facts.id, queue.vhost, queue.name, (*_OPERATIONS, *(_REPLICA_OPERATIONS if has_replicas else ()))
     )
     can = {
         operation.name.replace(".", "_"): True for operation in operations if operation.is_supported_by(facts.version)
     }
-    is_stream, can_publish = detail.type == "stream", rights.has_permission(Permission.REPLAY, facts.id, queue.vhost)
+    is_stream, can_publish = (
+        detail.type == "stream",
+        rights.has_permission(Permission.REPLAY, facts.id, queue.vhost, queue.name),
+    )
     return can | {
         "see_access": is_operator,
-        "peek": is_operator,
+        "peek": rights.has_role(Role.OPERATOR, facts.id, queue.vhost, queue.name),
         "override_dead_letters": is_operator,
         "publish": can_publish,
         "move": can_publish and not is_stream,

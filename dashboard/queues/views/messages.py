@@ -81,7 +81,7 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return redirect_with_full_page_load(request, f"{url}&archived=1")
     count = parse_peek_count(params.get("count", ""), _get_default_peek_count(queue, one_click=do == "peek_if_safe"))
     text = remove_nul_characters(params.get("text", ""))
-    missing = _get_permission_error(rights, Permission.PEEK, broker, queue.vhost)
+    missing = _get_permission_error(rights, Permission.PEEK, broker, queue.vhost, queue.name)
     callout = partial(
         fetch_peek_notice, broker, queue.vhost, queue.name, count, missing, sees_all_vhosts=queue.facts.sees_all_vhosts
     )
@@ -103,7 +103,7 @@ def peek_progress_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Report how many messages have been read so far. Respond with 204 if the queue isn't being read."""
     rights = get_request_rights(request)
     queue, broker = get_queue_or_404(request, broker_id)
-    require_permission(rights, Permission.PEEK, broker, queue.vhost)
+    require_permission(rights, Permission.PEEK, broker, queue.vhost, queue.name)
     count, total = get_read_progress(broker, queue.vhost, queue.name), parse_message_count(request.GET.get("of", ""))
     if count is None:
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
@@ -121,7 +121,7 @@ def download_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     To avoid reading the queue again, the copy stored by the latest scan is used if there is one.
     """
     queue, broker = get_queue_or_404(request, broker_id)
-    require_permission(get_request_rights(request), Permission.PEEK, broker, queue.vhost)
+    require_permission(get_request_rights(request), Permission.PEEK, broker, queue.vhost, queue.name)
     number, _, digest = request.POST.get("letter", "").partition("-")
     count = parse_peek_count(number)
     try:
@@ -207,7 +207,7 @@ def _render_messages_tab(
     found: MessagesPage | None,
     problem: str,
 ) -> HttpResponse:
-    replay_off = _get_permission_error(get_request_rights(request), Permission.REPLAY, broker, queue.vhost)
+    replay_off = _get_permission_error(get_request_rights(request), Permission.REPLAY, broker, queue.vhost, queue.name)
     read = get_read_progress(broker, queue.vhost, queue.name)
     context = {
         "broker": broker,
@@ -217,7 +217,7 @@ def _render_messages_tab(
         "found": found,
         "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count(),
         "collected_count": count_collected(broker.pk, queue.vhost, queue.name),
-        "may_peek": get_request_rights(request).has_permission(Permission.PEEK, broker.pk, queue.vhost),
+        "may_peek": get_request_rights(request).has_permission(Permission.PEEK, broker.pk, queue.vhost, queue.name),
         "begin": (request.POST or request.GET).get("from", ""),
         "text": (request.POST or request.GET).get("text", ""),
         # If the broker is unreachable, the callout already shows that error.
@@ -229,7 +229,7 @@ def _render_messages_tab(
         "reading_url": _build_queue_page_url("pages:reading", broker, queue),
         "whole_url": _build_queue_page_url("pages:download_message", broker, queue),
         "replay_url": reverse("pages:replay_selection", args=[broker.pk]),
-        "may_purge": get_request_rights(request).has_permission(Permission.PURGE, broker.pk, queue.vhost),
+        "may_purge": get_request_rights(request).has_permission(Permission.PURGE, broker.pk, queue.vhost, queue.name),
         "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
         "replay_off": replay_off,
         "protocol_question": describe_protocol_question(broker.pk, queue.vhost, queue.name),
@@ -239,11 +239,11 @@ def _render_messages_tab(
     return render(request, "messages/queue.html", context, status=status)
 
 
-def _get_permission_error(rights: Rights, permission: Permission, broker: Broker, vhost: str) -> str:
+def _get_permission_error(rights: Rights, permission: Permission, broker: Broker, vhost: str, queue: str) -> str:
     """Return the error message for a missing permission, or "" if the user has it."""
     return (
         ""
-        if rights.has_permission(permission, broker.pk, vhost)
+        if rights.has_permission(permission, broker.pk, vhost, queue)
         else describe_missing_permission(rights, permission, broker, vhost)
     )
 

@@ -9,7 +9,7 @@ from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.details import QueueDetail, decode_queue_detail
 from dashboard.accounts.operation_permissions import can_run_operation
-from dashboard.accounts.rights import Permission, Rights, Role
+from dashboard.accounts.rights import ANY_QUEUE, Permission, Rights, Role
 from dashboard.accounts.rule_access import may_create_rules
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.name_match import MatchQuality
@@ -68,14 +68,16 @@ def get_queue_definition(item: SearchItem) -> QueueDetail:
 def _build_has_permission_predicate(
     permission: Permission, applies: Callable[[SearchItem], bool] = lambda _: True
 ) -> _Allowed:
-    return lambda rights, item: rights.has_permission(permission, item.broker_id, item.vhost) and applies(item)
+    return lambda rights, item: (
+        rights.has_permission(permission, item.broker_id, item.vhost, item.name) and applies(item)
+    )
 
 
 def _build_can_run_operation_predicate(
     operation: str, applies: Callable[[SearchItem], bool] = lambda _: True
 ) -> _Allowed:
     return lambda rights, item: (
-        can_run_operation(rights, OPERATIONS[operation], item.broker_id, item.vhost) and applies(item)
+        can_run_operation(rights, OPERATIONS[operation], item.broker_id, item.vhost, item.name) and applies(item)
     )
 
 
@@ -116,7 +118,7 @@ OBJECT_ACTIONS = (
         "Publish to {}…",
         "right",
         EXCHANGES,
-        _build_has_permission_predicate(Permission.REPLAY),
+        lambda rights, item: rights.has_permission(Permission.REPLAY, item.broker_id, item.vhost, ANY_QUEUE),
         ("publish",),
         "exchange",
     ),

@@ -98,7 +98,7 @@ class Palette:
             Group("Actions", self._search_actions(text, best, OTHERS_SHOWN)),
         ]
         groups = sorted((group for group in groups if group.entries), key=lambda group: group.entries[0].nearness)
-        if not any(scope.has_permission(Permission.PEEK) for scope in self._rights.scopes):
+        if not any(scope.on_team_queues.has_permission(Permission.PEEK) for scope in self._rights.scopes):
             return groups
         url = reverse("pages:message_search", query={"q": text})
         return [*groups, Group("Messages", [PaletteEntry(f"Search failed messages for “{text}”", url, "dead")])]

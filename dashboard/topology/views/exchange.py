@@ -11,7 +11,7 @@ from django.views.decorators.http import require_safe
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
-from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.accounts.rights import ANY_QUEUE, Permission, get_request_rights
 from dashboard.common.queues.super_streams import find_super_stream
 from dashboard.timeline.queries import TimelineTarget
 from dashboard.timeline.views.timeline import build_activity_context
@@ -50,7 +50,7 @@ def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         and can_run_operation(rights, OPERATIONS["exchange.delete"], broker.pk, vhost),
         "may_set_policy": bool(name) and can_run_operation(rights, OPERATIONS["policy.set"], broker.pk, vhost),
         "may_watch": rights.has_permission(Permission.PEEK, broker.pk, vhost),
-        "may_publish": rights.has_permission(Permission.REPLAY, broker.pk, vhost),
+        "may_publish": rights.has_permission(Permission.REPLAY, broker.pk, vhost, ANY_QUEUE),
     }
     return render(
         request, "topology/exchange.html", context, status=HTTPStatus.NOT_FOUND if page.gone else HTTPStatus.OK

@@ -22,6 +22,7 @@ from django.test import Client, TestCase
 from django.urls import URLPattern, URLResolver, get_resolver
 from pytest_django import DjangoDbBlocker
 
+from brokers.teams.models import QueueProfile, Team
 from dashboard.accounts.models import Grant, Permission, Role, User
 from dashboard.accounts.tokens import create_token
 from dashboard.messages.actions.tap import TapSession
@@ -113,6 +114,15 @@ class Site:
             scope = {} if vhosts is None else {"broker_id": self.values["brokers"], "vhost_pattern": vhosts}
             Grant.objects.create(user=user, role=role, **scope, **{one.grant_field: True for one in permissions})
         return Member(user)
+
+    def add_team_member(self, *, owns_queue: bool) -> Member:
+        """The member has every permission on a team's queue: the stored one, or else `neighbor`."""
+        team, _ = Team.objects.get_or_create(name="Search")
+        queue = QUEUE if owns_queue else "neighbor"
+        QueueProfile.objects.get_or_create(broker_id=self.values["brokers"], vhost=VHOST, name=queue, team=team)
+        member = self.add_member((Role.OPERATOR, VHOST if owns_queue else None, set(Permission)))
+        member.user.grants.update(team=team)
+        return member
 
     def send(self, member: Member, request: Request) -> Response:
         changed = set()

@@ -198,7 +198,9 @@ def _store_messages(broker: Broker) -> dict[str, Any]:
     update_indexes()
 
     ended = enqueue_replay(broker, VHOST, QUEUE, keeps_undo=True)
-    entry = ledger.Entry(bytes.fromhex(message.digest), b"", b"classified-key", 15, False, None)
+    entry = ledger.Entry(
+        bytes.fromhex(message.digest), b"", b"classified-key", 15, False, None, message_id=b"classified-id"
+    )
     ledger.log_message_batch(ended.pk, 0, [entry], bytes([ledger.MessageOutcome.DOUBT]))
     write_segments(broker.pk, VHOST, QUEUE, Reason.UNDO, [message.raw], job_id=ended.pk, expires_ms=now_ms() + HOUR_MS)
     Job.objects.filter(pk=ended.pk).update(state=JobState.DONE, ended_ms=now_ms(), counts={"doubt": 1})

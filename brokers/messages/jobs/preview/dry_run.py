@@ -358,7 +358,7 @@ class _Forecast:
         if self._preparer.deletes:
             return
         outgoing = self._preparer.prepare(message, "1")
-        if why_held := self._risks.check_protocol(message, outgoing) or outgoing.held:
+        if why_held := self._risks.find_obstacle(message, outgoing):
             self._stays[why_held] += count
             self._risks.add(outgoing, is_sent=False)
             return

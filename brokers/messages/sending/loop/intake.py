@@ -163,12 +163,10 @@ class MessageIntake:
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
 
     def _get_initial_outcome(self, message: Delivery, outgoing: Outgoing) -> tuple[MessageOutcome, str]:
-        if obstacle := self._risks.check_protocol(message, outgoing):
+        if obstacle := self._risks.find_obstacle(message, outgoing):
             return MessageOutcome.HELD, obstacle
         if self.preparer.deletes:
             return MessageOutcome.DELETED, ""
-        if outgoing.held:
-            return MessageOutcome.HELD, outgoing.held
         if not self._channel.can_publish(outgoing.properties):
             return MessageOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
         if outgoing.destination.is_own_route:

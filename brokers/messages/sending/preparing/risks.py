@@ -9,6 +9,7 @@ from brokers.messages.models import ProtocolQuestion, QueueProtocol, describe_pr
 from brokers.messages.sending.preparing.dry_run_report import RetryQuestion, Risk, RiskCode
 from brokers.messages.sending.preparing.outgoing import Outgoing
 from brokers.messages.sending.routing.choices import RETRIES, load_choice
+from brokers.messages.sending.routing.team_reach import TeamReach
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import edit_properties, get_original
 from brokers.rabbitmq.amqp10.connection import has_amqp10
@@ -44,8 +45,20 @@ class RiskCheck:
         self.unanswered_queues: set[str] = set()
         self._has_unexpected_source = False
         self._get_federation_policy = cache(self._find_federation_policy)
+        teams = spec.target_teams
+        self._reach = None if teams is None else TeamReach(target.pk, spec.target_vhost, topology, teams)
 
-    def check_protocol(self, message: Delivery, outgoing: Outgoing) -> str:
+    def find_obstacle(self, message: Delivery, outgoing: Outgoing) -> str:
+        """Return why a message must be held back, or an empty string."""
+        obstacle = self._check_protocol(message, outgoing) or ("" if self._spec.target is None else outgoing.held)
+        if obstacle or self._reach is None:
+            return obstacle
+        # Warren's own route may not exist yet. It delivers to one queue.
+        destination = outgoing.destination
+        only_queue = destination.queue if destination.is_own_route else ""
+        return self._reach.find_obstacle(outgoing.exchange, outgoing.routing_key, outgoing.properties, only_queue)
+
+    def _check_protocol(self, message: Delivery, outgoing: Outgoing) -> str:
         """Return why a handler might not get the same message, unless a user has accepted that."""
         obstacle = message.obstacle if self._needs_exact_form else ""
         if self._is_old_target and get_original(outgoing.properties):

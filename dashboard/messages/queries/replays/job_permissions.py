@@ -7,7 +7,7 @@ from brokers.messages.ledger.replay_job import load_target_broker
 from brokers.messages.ledger.spec import Spec, parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import PermissionTarget, describe_missing_permission
-from dashboard.accounts.rights import Permission, Rights
+from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Rights
 
 
 class Requirement(NamedTuple):
@@ -17,9 +17,10 @@ class Requirement(NamedTuple):
 
 def list_requirements(spec: Spec, broker: Broker | None, target_broker: Broker | None) -> list[Requirement]:
     """The target comes first, so that a refusal on the source never names a broker that the user can't see."""
-    source = _locate(broker, spec.vhost)
-    target = _locate(target_broker, spec.target_vhost)
-    requirements = [Requirement(Permission.REPLAY, place) for place in dict.fromkeys((target, source))]
+    source = _locate(broker, spec.vhost, spec.queue)
+    # Each message's route is checked against `target_teams`.
+    target = _locate(target_broker, spec.target_vhost, ANY_QUEUE)
+    requirements = [Requirement(Permission.REPLAY, place) for place in (target, source)]
     if spec.deletes:
         requirements.append(Requirement(Permission.PURGE, source))
     return requirements
@@ -32,11 +33,21 @@ def describe_missing_job_permission(rights: Rights, job: Job) -> str:
     while spec.settles and (earlier := Job.objects.filter(pk=spec.settles.job_id).first()):
         spec = parse_replay_spec(earlier.params)
     for permission, place in list_requirements(spec, job.broker, load_target_broker(job, spec)):
-        if not rights.has_permission(permission, place.broker.pk if place.broker else None, place.vhost or None):
+        broker_id = place.broker.pk if place.broker else None
+        queue = _find_possible_target(rights, broker_id, spec) if place.queue is ANY_QUEUE else place.queue
+        if not rights.has_permission(permission, broker_id, place.vhost or None, queue):
             return describe_missing_permission(rights, permission, place.broker, place.vhost)
     return ""
 
 
-def _locate(broker: Broker | None, vhost: str) -> PermissionTarget:
+def _find_possible_target(rights: Rights, broker_id: int | None, spec: Spec) -> QueueName:
+    """Return None if another member started the job, and it can reach queues outside this member's teams."""
+    own = rights.get_team_limit(Permission.REPLAY, broker_id, spec.target_vhost) or ()
+    if spec.target is None or (spec.target_teams and set(spec.target_teams) <= set(own)):
+        return ANY_QUEUE
+    return spec.target.queue if spec.target.kind == "queue" else None
+
+
+def _locate(broker: Broker | None, vhost: str, queue: QueueName) -> PermissionTarget:
     """The grants of a removed broker are gone, so it requires the permission on all brokers."""
-    return PermissionTarget(broker, vhost if broker else "")
+    return PermissionTarget(broker, vhost if broker else "", queue)

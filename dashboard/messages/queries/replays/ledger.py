@@ -138,14 +138,20 @@ def read_ledger_messages(
         lines = lines[first:][:left]
         if left is not None:
             left -= len(lines)
-        if replay.hides_target:
-            lines = [line.without_target_details() for line in lines]
-        if replay.is_ledger_revealed or not replay.reader.has_masking_rules:
-            yield from lines
-            continue
-        found = originals.find_messages(batch, {bytes.fromhex(line.digest) for line in lines})
-        for line in lines:
-            yield line.with_masks(replay.reader, found.get(bytes.fromhex(line.digest)))
+        yield from _redact_lines(replay, batch, lines, originals)
+
+
+def _redact_lines(
+    replay: Replay, batch: LedgerBatch, lines: Sequence[LedgerMessage], originals: OriginalFinder
+) -> Sequence[LedgerMessage]:
+    if replay.hides_target:
+        lines = [line.without_target_details() for line in lines]
+    if replay.hides_ids:
+        return [replace(line, message_id=line.message_id and MASK, replay_key="") for line in lines]
+    if replay.is_ledger_revealed or not replay.reader.has_masking_rules:
+        return lines
+    found = originals.find_messages(batch, {bytes.fromhex(line.digest) for line in lines})
+    return [line.with_masks(replay.reader, found.get(bytes.fromhex(line.digest))) for line in lines]
 
 
 def find_ledger_messages(replay: Replay, message_id: str, count: int) -> LedgerMatches:

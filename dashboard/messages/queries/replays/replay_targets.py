@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
-from dashboard.accounts.rights import Permission, Rights
+from dashboard.accounts.rights import ANY_QUEUE, Permission, Rights
 
 # The maximum number of autocomplete suggestions. Other names can still be typed.
 _SUGGESTED = 500
@@ -20,16 +20,16 @@ class ReplayTargetChoices:
 
 def get_replay_target_choices(rights: Rights) -> ReplayTargetChoices:
     """Return the brokers and vhosts that a user may replay to. Runs two queries."""
-    able = {scope.broker_id for scope in rights.scopes if scope.has_permission(Permission.REPLAY)}
+    able = {scope.broker_id for scope in rights.scopes if scope.on_team_queues.has_permission(Permission.REPLAY)}
     rows = Broker.objects.order_by("name").values_list("id", "name", "production")
     brokers = [
         (pk, f"{name} [Production]" if production else name)
         for pk, name, production in rows
         if None in able or pk in able
     ]
-    tests = {pk: rights.build_vhost_predicate_for_permission(pk, Permission.REPLAY) for pk, _ in brokers}
-    vhosts = BrokerObject.objects.filter(kind=Kind.VHOST, gone_ms=None, broker_id__in=tests).order_by("name")
-    names = dict.fromkeys(name for pk, name in vhosts.values_list("broker_id", "name").iterator() if tests[pk](name))
+    vhosts = BrokerObject.objects.filter(kind=Kind.VHOST, gone_ms=None, broker_id__in=dict(brokers)).order_by("name")
+    places = vhosts.values_list("broker_id", "name").iterator()
+    names = dict.fromkeys(name for pk, name in places if rights.has_permission(Permission.REPLAY, pk, name, ANY_QUEUE))
     return ReplayTargetChoices(tuple((str(pk), name) for pk, name in brokers), tuple(names)[:_SUGGESTED])
 
 

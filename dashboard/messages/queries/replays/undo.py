@@ -69,7 +69,7 @@ def build_undo_card(rights: Rights, replay: Replay, zone: dt.tzinfo) -> UndoCard
         formats.to_datetime(copies.expires_ms, zone) if copies.expires_ms else None,
         load_replays(rights, follow_up_ids),
         reverse("pages:replay_selection", args=[job.broker_id], query=_build_replay_params(replay)),
-        not is_erased and rights.has_permission(Permission.PURGE, job.broker_id, replay.spec.vhost),
+        not is_erased and rights.has_permission(Permission.PURGE, job.broker_id, replay.spec.vhost, replay.spec.queue),
         is_erased,
     )
 

@@ -44,6 +44,7 @@ class Replay:
     reader: ContentReader = field(default_factory=ContentReader)
     may_peek: bool = False
     may_reveal: bool = False
+    hides_ids: bool = False
     # Set only by `actions.reveal.reveal_ledger`, which writes the audit log.
     is_ledger_revealed: bool = False
 
@@ -194,7 +195,7 @@ def get_replay_or_404(rights: Rights, job_id: int) -> Replay:
 
 def can_pause_replay(rights: Rights, replay: Replay) -> bool:
     """Return whether a user may pause and cancel a replay."""
-    return rights.has_permission(Permission.REPLAY, replay.job.broker_id, replay.spec.vhost)
+    return rights.has_permission(Permission.REPLAY, replay.job.broker_id, replay.spec.vhost, replay.spec.queue)
 
 
 def _can_view_vhost(rights: Rights, broker_id: int | None, vhost: str) -> bool:
@@ -208,9 +209,10 @@ def _build_replays_for_user(rights: Rights, jobs: list[Job]) -> list[Replay]:
     visible, reader = [], load_content_reader() if jobs else ContentReader()
     for job, spec in zip(jobs, specs, strict=True):
         broker = job.broker if spec.target_broker_id is None else others.get(spec.target_broker_id)
-        hides_target = not _can_view_vhost(rights, broker.pk if broker else None, spec.target_vhost)
+        hides_ids = not rights.can_see_message_ids(job.broker_id, spec.vhost, spec.queue)
+        hides_target = hides_ids or not _can_view_vhost(rights, broker.pk if broker else None, spec.target_vhost)
         hides_nodes = not all(rights.can_see_whole_broker(end.pk) for end in (job.broker, broker) if end)
-        may_peek = rights.has_permission(Permission.PEEK, job.broker_id, spec.vhost)
-        may_reveal = may_peek and rights.has_permission(Permission.REVEAL, job.broker_id, spec.vhost)
-        visible.append(Replay(job, spec, broker, hides_target, hides_nodes, reader, may_peek, may_reveal))
+        may_peek = rights.has_permission(Permission.PEEK, job.broker_id, spec.vhost, spec.queue)
+        may_reveal = may_peek and rights.has_permission(Permission.REVEAL, job.broker_id, spec.vhost, spec.queue)
+        visible.append(Replay(job, spec, broker, hides_target, hides_nodes, reader, may_peek, may_reveal, hides_ids))
     return visible

@@ -1,0 +1,112 @@
+"""Grants, tokens and single sign-on groups that are limited to a team's queues."""
+
+import pytest
+from django.core.management import CommandError, call_command
+
+from brokers.teams.models import Team
+from brokers.teams.storage import delete_team, update_queue_profile
+from dashboard.accounts import members, tokens
+from dashboard.accounts.models import Permission, Role
+from dashboard.accounts.rights import load_rights
+from dashboard.accounts.sso.models import GroupMapping, Identity
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_user
+from tests.support.warren.pages import Page, signed_in
+
+QUEUES = ("pay.capture", "pay.refund", "ship.labels", "mail", "failed-payments", "failed-all")
+PAYMENTS = {"pay.capture", "pay.refund", "failed-payments"}
+
+
+@pytest.fixture
+def payments(prod):
+    Team.objects.create(name="Shipping", queues=[{"name": "ship.*"}])
+    return Team.objects.create(name="Payments", queues=[{"name": "pay.*"}])
+
+
+def list_readable(user, broker):
+    rights = load_rights(user)
+    return {queue for queue in QUEUES if rights.has_permission(Permission.PEEK, broker.pk, "shop", queue)}
+
+
+def authenticate(user, role=Role.ADMINISTRATOR, team=None):
+    return tokens.authenticate_token(tokens.create_token(user, "test", role=role, team=team)[0])
+
+
+def test_member_is_a_viewer_except_on_the_teams_queues(prod, payments):
+    user = make_user()
+    members.grant_role(user, Role.OPERATOR, prod, "shop", [Permission.PEEK], payments)
+    rights = load_rights(user)
+    # A shared dead-letter queue isn't the team's, although some of its messages are.
+    assert list_readable(user, prod) == PAYMENTS
+    assert (rights.get_role(prod.pk, "shop"), rights.get_role(prod.pk, "hr")) == (Role.VIEWER, None)
+    assert not rights.has_permission(Permission.PEEK, prod.pk, "shop")
+    assert not rights.has_permission(Permission.PEEK, prod.pk, "hr", "pay.capture")
+    assert not rights.has_permission(Permission.PURGE, prod.pk, "shop", "pay.capture")
+
+
+def test_change_of_owner_applies_to_rights_that_are_already_loaded(prod, payments):
+    user = make_user()
+    members.grant_role(user, Role.OPERATOR, None, "", [Permission.PEEK], payments)
+    rights = load_rights(user)
+    assert rights.has_permission(Permission.PEEK, prod.pk, "shop", "pay.refund")
+    update_queue_profile(prod, "shop", "pay.refund", {"team": Team.objects.get(name="Shipping")}, "test")
+    assert not rights.has_permission(Permission.PEEK, prod.pk, "shop", "pay.refund")
+    assert list_readable(user, prod) == {"pay.capture"}
+
+
+def test_limit_replaces_a_wider_grant_and_ends_with_its_team(prod, payments):
+    user = make_user()
+    for team in (None, payments, Team.objects.get(name="Shipping")):
+        members.grant_role(user, Role.OPERATOR, prod, "", [Permission.PEEK], team)
+    assert list_readable(user, prod) == PAYMENTS | {"ship.labels"}
+    delete_team(payments)
+    assert list_readable(user, prod) == {"ship.labels"}
+
+
+def test_token_never_exceeds_its_owner_or_its_team(prod, payments):
+    administrator, member = make_user(None, Role.ADMINISTRATOR), make_user()
+    members.grant_role(member, Role.OPERATOR, None, "", [Permission.PEEK], payments)
+    limited = authenticate(administrator, team=payments)
+    assert list_readable(limited, prod) == PAYMENTS
+    assert load_rights(limited).get_role() == Role.VIEWER
+    assert not load_rights(limited).has_permission(Permission.CLOSE, prod.pk, "shop", "pay.refund")
+    assert list_readable(authenticate(member), prod) == PAYMENTS
+    assert list_readable(authenticate(member, team=payments), prod) == PAYMENTS
+    assert list_readable(authenticate(member, team=Team.objects.get(name="Shipping")), prod) == set()
+    assert list_readable(authenticate(member, Role.VIEWER), prod) == set()
+    assert list_readable(authenticate(make_user(None, Role.VIEWER), team=payments), prod) == set()
+
+
+def test_every_interface_grants_the_same(prod, payments):
+    administrator = make_user(None, Role.ADMINISTRATOR)
+    api = make_api_client(administrator)
+    by_page, by_api, by_command, by_group = (make_user() for _ in range(4))
+    times = dict.fromkeys(("confirmed_at", "checked_at"), by_group.date_joined)
+    Identity.objects.create(user=by_group, issuer="x", subject="x", groups=["pay"], **times)
+    grant = {"role": "operator", "permissions": ["look"], "team_id": payments.pk}
+    form = {"role": "operator", "may": "look", "team": payments.pk}
+    signed_in(administrator).post(f"/settings/members/{by_page.pk}/grants", form)
+    assert api.call("POST", f"/members/{by_api.pk}/grants", grant).json()["team_id"] == payments.pk
+    call_command("user", "grant", by_command.username, "--role=operator", "--may=look", "--team=payments")
+    assert api.status("/sso/mappings", "POST", {"group": "pay", **grant}) == 200
+    for user in (by_page, by_api, by_command, by_group):
+        user.refresh_from_db()
+        assert list_readable(user, prod) == PAYMENTS
+    page = Page.open(signed_in(administrator), f"/settings/members/{by_group.pk}")
+    assert "operator of team Payments’s queues on all brokers" in page.text.replace("Operator", "operator")
+    # Joining the team is a separate mapping.
+    assert not by_group.teams.exists()
+    assert api.status("/sso/mappings", "POST", {"group": "pay", "team_id": payments.pk}) == 200
+    assert (GroupMapping.objects.count(), by_group.teams.get()) == (2, payments)
+
+
+@pytest.mark.parametrize(("role", "permission"), [("administrator", "look"), ("operator", "close")])
+def test_only_an_operators_message_permissions_can_be_limited(payments, role, permission):
+    administrator, user = make_user(None, Role.ADMINISTRATOR), make_user()
+    grant = {"role": role, "permissions": [permission], "team_id": payments.pk}
+    assert make_api_client(administrator).status(f"/members/{user.pk}/grants", "POST", grant) == 422
+    form = {"role": role, "may": permission, "team": payments.pk}
+    assert signed_in(administrator).post(f"/settings/members/{user.pk}/grants", form).status_code == 422
+    with pytest.raises(CommandError, match="limited to a team"):
+        call_command("user", "grant", user.username, f"--role={role}", f"--may={permission}", "--team=Payments")
+    assert not user.grants.exists()
