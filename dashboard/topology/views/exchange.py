@@ -13,6 +13,7 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import ANY_QUEUE, Permission, get_request_rights
 from dashboard.common.queues.super_streams import find_super_stream
+from dashboard.core.in_place import REFRESH_HEADER
 from dashboard.timeline.queries import TimelineTarget
 from dashboard.timeline.views.timeline import build_activity_context
 from dashboard.topology.queries.exchange.page import fetch_exchange_page
@@ -26,7 +27,13 @@ def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(rights, broker_id)
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
     require_vhost_access(rights, broker, vhost)
-    page = fetch_exchange_page(broker, vhost, name, sees_all_vhosts=rights.can_see_whole_broker(broker.pk))
+    page = fetch_exchange_page(
+        broker,
+        vhost,
+        name,
+        sees_all_vhosts=rights.can_see_whole_broker(broker.pk),
+        unattended=REFRESH_HEADER in request.headers,
+    )
     # The default exchange can't be changed, so it has no activity.
     tab = "activity" if name and request.GET.get("tab") == "activity" else "overview"
     super_stream = find_super_stream(rights, broker_id, vhost, name)

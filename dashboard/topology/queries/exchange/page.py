@@ -17,6 +17,8 @@ from brokers.rabbitmq.operations.lookups import get_binding_values
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import Entry, ReadCache
+from dashboard.accounts.models import AuditEntry
 from dashboard.common.queues.definition import format_arguments
 from dashboard.core.tiles import Tile
 from dashboard.topology.queries.exchange.delayed import (
@@ -27,6 +29,15 @@ from dashboard.topology.queries.exchange.delayed import (
 )
 
 _SHOWN = 300
+# RabbitMQ needs 80 µs to list a binding. So an open page costs it less than 1% of a core, however long the list is.
+_KEPT_S_PER_BINDING = 0.01
+
+
+def _get_bindings_lifetime_s(entry: Entry[list[Any]]) -> float:
+    return _KEPT_S_PER_BINDING * len(entry.value)
+
+
+_bindings = ReadCache[list[Any]](fresh_s=_get_bindings_lifetime_s, keep_s=_get_bindings_lifetime_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +73,9 @@ class ExchangePage:
     gone: bool = False
 
 
-def fetch_exchange_page(broker: Broker, vhost: str, name: str, *, sees_all_vhosts: bool) -> ExchangePage:
+def fetch_exchange_page(
+    broker: Broker, vhost: str, name: str, *, sees_all_vhosts: bool, unattended: bool = False
+) -> ExchangePage:
     """Fetch an exchange directly from the broker, so that its page works before the next poll."""
     place = ("exchanges", vhost, name or "amq.default")
     try:
@@ -71,7 +84,7 @@ def fetch_exchange_page(broker: Broker, vhost: str, name: str, *, sees_all_vhost
         if exchange is None:
             return ExchangePage(gone=True)
         # The default exchange has an implicit binding for every queue.
-        source = (calls.fetch_json(*place, "bindings", "source") or []) if name else []
+        source = _read_outgoing_bindings(broker, calls, place, unattended=unattended) if name else []
         destination = calls.fetch_json(*place, "bindings", "destination") or []
     except DecryptionError as error:
         return ExchangePage(problem=str(error))
@@ -93,6 +106,19 @@ def fetch_exchange_page(broker: Broker, vhost: str, name: str, *, sees_all_vhost
         incoming=tuple(_build_binding_row(broker.pk, binding, "source") for binding in destination[:_SHOWN]),
         incoming_count=len(destination),
     )
+
+
+def _read_outgoing_bindings(
+    broker: Broker, calls: OperationCalls, place: tuple[str, str, str], *, unattended: bool
+) -> list[Any]:
+    """An automatic refresh reuses a long list, until something is changed through Warren."""
+    last_change = AuditEntry.objects.exclude(outcome="").values_list("pk", flat=True).first()
+    return _bindings.get(
+        broker,
+        lambda: calls.fetch_json(*place, "bindings", "source") or [],
+        (place, last_change),
+        fresh_s=None if unattended else lambda _: -1,
+    ).value
 
 
 def _build_binding_row(broker_id: int, binding: Mapping[str, Any], end: str) -> ExchangeBindingRow:
