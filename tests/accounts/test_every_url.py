@@ -3,13 +3,18 @@
 The URLs come from the resolver. A new one fails until routes/stored_data.py has an object for each of its parameters.
 """
 
+import datetime as dt
 import re
+from contextlib import suppress
 from urllib.parse import unquote_plus
 
 import pytest
 from django.test import Client
 
-from dashboard.accounts.rights import Permission, Role
+from brokers.core.clock import now_ms
+from dashboard.accounts.rights import Permission, Role, load_rights
+from dashboard.shell.live.refused import SubscriptionRefused
+from dashboard.shell.live.topics import TOPICS
 from tests.accounts.routes.actions import ACTIONS
 from tests.accounts.routes.site import ROUTES, Member, Request, Site, site
 from tests.accounts.routes.stored_data import COUNT, EXCHANGE, NODE, QUEUE, USER, VHOST
@@ -58,8 +63,8 @@ QUERIES = {
     r"": _QUEUE,
 }
 CHANGES = [one for requests in ACTIONS.values() for one in requests]
-# The stored message's body, also in base64, its routing key and its ID.
-CONTENT = re.compile(r"classified body|Y2xhc3NpZmllZCBib2R5|classified-(key|id)")
+# The stored message's body, also in base64, and its exception, routing key and ID.
+CONTENT = re.compile(r"classified (body|failure)|Y2xhc3NpZmllZCBib2R5|classified-(key|id)")
 HIDDEN = (VHOST, "classified", str(COUNT), f"{COUNT:,}")
 
 
@@ -125,6 +130,18 @@ def test_member_of_another_team_sees_no_messages(site: Site, kind: str) -> None:
         if (response := site.send(member, request)).status == 500 or CONTENT.search(response.text)
     ]
     assert not leaks, "\n".join(leaks)
+
+
+@pytest.mark.parametrize("owns_queue", [True, False])
+def test_live_updates_show_messages_only_to_their_team(site: Site, owns_queue: bool) -> None:
+    rights = load_rights(site.add_team_member(owns_queue=owns_queue).user)
+    ids = {"broker": site.values["brokers"], "replay": site.values["replays"], "key": site.values["problems"]}
+    views = []
+    for topic in TOPICS.values():
+        with suppress(SubscriptionRefused):
+            views.append(topic.view(rights, ids | {"vhost": VHOST, "name": QUEUE}, dt.UTC, now_ms()))
+    assert len(views) >= len(TOPICS) - 3
+    assert bool(CONTENT.search(repr(views))) == owns_queue
 
 
 @pytest.mark.slow

@@ -3,12 +3,15 @@
 import pytest
 from django.core.management import CommandError, call_command
 
+from brokers.messages.tap.firehose import TapTarget
 from brokers.teams.models import Team
 from brokers.teams.storage import delete_team, update_queue_profile
 from dashboard.accounts import members, tokens
+from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.models import Permission, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.accounts.sso.models import GroupMapping, Identity
+from dashboard.messages.actions.tap import TapRequest, TapSession
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.warren.pages import Page, signed_in
@@ -52,6 +55,21 @@ def test_change_of_owner_applies_to_rights_that_are_already_loaded(prod, payment
     update_queue_profile(prod, "shop", "pay.refund", {"team": Team.objects.get(name="Shipping")}, "test")
     assert not rights.has_permission(Permission.PEEK, prod.pk, "shop", "pay.refund")
     assert list_readable(user, prod) == {"pay.capture"}
+
+
+def test_tap_covers_only_a_queue_and_ends_with_its_ownership(prod, payments, clock):
+    user = make_user()
+    members.grant_role(user, Role.OPERATOR, None, "", [Permission.PEEK], payments)
+    actor = Actor(load_rights(user), ActionSource.PAGE, user.username)
+    queue, exchange = (
+        TapSession(actor, TapRequest(prod, TapTarget("shop", kind, "pay.refund")), lambda: load_rights(user))
+        for kind in ("queue", "exchange")
+    )
+    clock.advance(1)
+    assert (queue.has_access(), exchange.has_access()) == (True, False)
+    update_queue_profile(prod, "shop", "pay.refund", {"team": Team.objects.get(name="Shipping")}, "test")
+    clock.advance(1)
+    assert not queue.has_access()
 
 
 def test_limit_replaces_a_wider_grant_and_ends_with_its_team(prod, payments):

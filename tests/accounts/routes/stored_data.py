@@ -31,6 +31,8 @@ from brokers.messages.store.segments import write_segments
 from brokers.messages.store.storage import insert_messages
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent, PollState
+from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp.properties import NONE, edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
@@ -180,7 +182,8 @@ def _store_access(broker: Broker) -> dict[str, Any]:
 
 
 def _store_messages(broker: Broker) -> dict[str, Any]:
-    message = PeekedMessage(1, RawMessage(b"", b"classified-key", body=b"classified body"))
+    failure = edit_properties(NONE, set_headers={b"x-exception-message": Field("S", b"classified failure")})
+    message = PeekedMessage(1, RawMessage(b"", b"classified-key", failure, b"classified body"))
 
     def read_queue(_job: object, _broker: Broker, each: Any) -> SimpleNamespace:
         each(message)

@@ -120,8 +120,8 @@ class ReplayAttempt(ABC):
         message_filter, keys, extra = self._restore_state_from_log()
         exchanges = TargetExchanges(publishing, self._routes.topology, self._record_declaration)
         inspector = TargetQueueInspector(self.target, self.target_vhost, publishing)
-        gate = TargetAvailabilityGuard(self._routes, inspector, self._build_pacer())
         risks = RiskCheck(self.spec, self.source, self.target, self._routes.topology)
+        gate = TargetAvailabilityGuard(self._routes, inspector, self._build_pacer(), risks)
 
         nacked = RefusalLog(self.target, self.target_vhost)
 

@@ -16,6 +16,7 @@ from brokers.messages.ledger.ledger import MessageOutcome
 from brokers.messages.sending.batch import ReplayMessage
 from brokers.messages.sending.loop.target_pacer import TargetPacer
 from brokers.messages.sending.loop.target_probe import FreeSpace, TargetQueueInspector
+from brokers.messages.sending.preparing.risks import RiskCheck
 from brokers.messages.sending.preparing.routes import Route, Routes, TargetQueue, describe_unavailable_queue
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.registry.models import Broker
@@ -52,13 +53,16 @@ class TargetAvailabilityGuard:
     During a delay, `waits_for` holds an explanation for the user.
     """
 
-    def __init__(self, routes: Routes, probe: TargetQueueInspector, pacer: TargetPacer | None) -> None:
+    def __init__(
+        self, routes: Routes, probe: TargetQueueInspector, pacer: TargetPacer | None, risks: RiskCheck
+    ) -> None:
         self.waits_for = ""
         # How many messages a nack has put in doubt, and whether any were held back.
         self.doubts = 0
         self.has_held_back = False
         self._routes, self._probe = routes, probe
         self._pacer = pacer
+        self._risks = risks
         self._running: set[Route] = set()
         self._nacked: set[Route] = set()
         self._down: set[Route] = set()
@@ -78,6 +82,10 @@ class TargetAvailabilityGuard:
         only then. Raises BrokerError or ReplayPausedError.
         """
         if message.outcome is not MessageOutcome.INTENT:
+            return True
+        # The message may have waited for long since it was read.
+        if obstacle := self._risks.check_owners(message.outgoing):
+            message.outcome, message.entry.note = MessageOutcome.HELD, obstacle
             return True
         route = self._routes.get_route(message.outgoing)
         limited = self._list_limited_queues(route, message)

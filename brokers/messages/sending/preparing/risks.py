@@ -51,8 +51,12 @@ class RiskCheck:
     def find_obstacle(self, message: Delivery, outgoing: Outgoing) -> str:
         """Return why a message must be held back, or an empty string."""
         obstacle = self._check_protocol(message, outgoing) or ("" if self._spec.target is None else outgoing.held)
-        if obstacle or self._reach is None:
-            return obstacle
+        return obstacle or self.check_owners(outgoing)
+
+    def check_owners(self, outgoing: Outgoing) -> str:
+        """Return why a job that is limited to teams may not send a message now, or an empty string."""
+        if self._reach is None:
+            return ""
         # Warren's own route may not exist yet. It delivers to one queue.
         destination = outgoing.destination
         only_queue = destination.queue if destination.is_own_route else ""
