@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pika
 import pytest
+from django.core.management import call_command
 
 from brokers.access.models import Plan
 from brokers.access.plans.rollback import create_undo_plan
@@ -17,6 +18,8 @@ from dashboard.integrations.cli.access_apply import _save_passwords
 from dashboard.integrations.cli.output import CliError
 from tests.access.access_file.conftest import export_own_part
 from tests.access.edits.conftest import apply
+from tests.support.builders import make_broker
+from tests.support.warren.dashboard_server import free_port
 
 pytestmark = pytest.mark.gate
 NOTHING = {"configure": "", "write": "", "read": ""}
@@ -151,3 +154,17 @@ def test_warrens_own_users_keep_their_access(any_place, access, write):
     status, output, _ = access("apply", broker.name, reduced, "--prune")
     assert (status, output.count("Warren signs in as this user"), Plan.objects.count()) == (0, 3, 0)
     assert access("apply", broker.name, reduced, "--check")[0] == 1
+
+
+def test_importing_a_user_without_a_hash_keeps_the_password(place, write):
+    user = place.user("app")
+    call_command("definitions", "import", place.broker.name, write({"users": [{"name": user, "tags": ["management"]}]}))
+    assert place.whoami(user, "first") == 200
+
+
+def test_an_unreachable_broker_is_an_error_and_not_drift(transactional_db, access, write):
+    make_broker("down", management_url=f"http://127.0.0.1:{free_port()}")
+    file = write({"users": {"app": {}}})
+    for arguments in (("export", "down"), ("apply", "down", file, "--check"), ("apply", "down", file)):
+        status, output, error = access(*arguments)
+        assert (status, output, "127.0.0.1" in error) == (3, "", True), error
