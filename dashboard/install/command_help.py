@@ -23,7 +23,11 @@ COMMANDS: Final = {
     "Query a running Warren": {
         "brokers": "list brokers",
         "queues": "list a broker's queues",
+        "queue": "show one queue's status and failure groups",
         "problems": "list open problems",
+        "acknowledge": "acknowledge a problem",
+        "silence": "silence a problem",
+        "mark_deploy": "mark a deploy on the timeline",
         "search": "find a failed message",
         "readiness": "check what a RabbitMQ upgrade would break",
         "restart_check": "check whether a node is safe to restart",

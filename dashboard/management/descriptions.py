@@ -4,6 +4,7 @@ from typing import Final
 
 DESCRIPTIONS: Final = {
     "access": "Check, audit and edit a broker's permissions. Checks use the same rules as the broker.",
+    "acknowledge": "Acknowledge a problem, which stops its reminders and escalation.",
     "api": "Send a request to any route of the REST API, and print the response.",
     "backup": (
         "Back up users, brokers, history, rules, archived messages and the audit log to a file. Warren can keep "
@@ -35,6 +36,7 @@ DESCRIPTIONS: Final = {
         "Print a new encryption key. Put it first in WARREN_SECRET_KEYS (or on the first line of the key file), keep "
         "the old keys after it, restart, and run rotate_keys. Keep the old keys for as long as you keep old backups."
     ),
+    "mark_deploy": "Mark a deploy on the timeline and in charts.",
     "mcp": "Run an MCP server for an AI assistant on standard input and output.",
     "messages": (
         "Peek at, tail, export or publish messages as JSON lines on stdin and stdout. The exit status is 0 only if "
@@ -47,6 +49,7 @@ DESCRIPTIONS: Final = {
         "to run on several machines at once."
     ),
     "problems": "List problems, most severe first.",
+    "queue": "Show one queue's state, metrics, problems and failure groups.",
     "queues": "List a broker's queues with their message counts, consumers and consumer lag.",
     "readiness": (
         "Show the upgrade path to a RabbitMQ version, and the objects and clients that the upgrade affects. Exit "
@@ -83,6 +86,7 @@ DESCRIPTIONS: Final = {
     "rules": "Export alert rules to a YAML file, apply a rules file, or test one against stored history.",
     "run": "Run one process. You can run any number of each type, on any number of machines. `up` runs them all.",
     "search": "Search scanned and archived messages. Exits with status 1 if none match.",
+    "silence": "Hide a problem and stop its notifications for a while.",
     "teams": "Export teams to a YAML file, or apply a teams file.",
     "token": "Create, list and revoke API tokens.",
     "up": (

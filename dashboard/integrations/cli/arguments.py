@@ -16,6 +16,7 @@ ALLOW_POLICY_HINT: Final = "To allow the policy, use --allow-policy."
 _ALLOW_POLICY: Final = "allow a temporary policy that raises a quorum queue's delivery limit"
 _STATUSES: Final = ("unacknowledged", "acknowledged", "pending", "suppressed", "silenced", "expected", "resolved")
 _BROKER: Final = "the broker's name in Warren"
+_KEY: Final = "the problem's key, from `problems`"
 _ALWAYS_JSON: Final = "has no effect: the output is always JSON"
 
 
@@ -42,6 +43,11 @@ def _add_queues_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the REST API's items")
 
 
+def _add_queue_arguments(parser: ArgumentParser) -> None:
+    _add_object_name_arguments(parser, "queue")
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
+
+
 def _add_problems_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("broker", nargs="?", help=f"{_BROKER} (default: all brokers)")
     parser.add_argument("--vhost", help="only problems in this vhost and those of the whole broker")
@@ -52,11 +58,36 @@ def _add_problems_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--recommendations",
         choices=("include", "exclude", "only"),
-        default="include",
-        help="whether to list problems that need no action today (default: include)",
+        help="whether to list problems that need no action today (default: exclude, or include with --json)",
     )
     parser.add_argument("--own", action="store_true", help="list Warren's own problems instead of the brokers'")
     parser.add_argument("--json", action="store_true", help="print the REST API's items")
+
+
+def _add_acknowledge_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", nargs="?", help=f"{_BROKER}; omit it with --own")
+    parser.add_argument("key", help=_KEY)
+    parser.add_argument("--own", action="store_true", help="acknowledge one of Warren's own problems")
+    parser.add_argument("--comment", default="", help="such as who is working on it")
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
+
+
+def _add_silence_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("key", help=_KEY)
+    parser.add_argument(
+        "--duration", type=build_int_type("s", positive=True), required=True, metavar="TIME", help="such as 2h"
+    )
+    parser.add_argument("--reason", required=True, help="why the problem can wait")
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
+
+
+def _add_mark_deploy_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("text", help="what was deployed, such as 'billing 2.4.1'")
+    parser.add_argument("--broker", help=f"{_BROKER} (default: all brokers)")
+    parser.add_argument("--vhost", help="only this vhost of the broker")
+    parser.add_argument("--queues", default="", metavar="PATTERN", help="only these queues, such as 'billing.*'")
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
 
 
 def _add_search_arguments(parser: ArgumentParser) -> None:
@@ -214,6 +245,9 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
         action=BooleanOptionalAction,
         help="replay the queue's archived messages (default: if Warren has collected its messages)",
     )
+    parser.add_argument(
+        "--group", action="append", metavar="KEY", help="only this failure group, from `queue` (repeatable)"
+    )
     parser.add_argument("--first", type=build_int_type(), metavar="N", help="only the first N messages")
     parser.add_argument("--rate", type=build_float_type("/s"), metavar="R", help="at most R messages per second")
     parser.add_argument(
@@ -352,7 +386,11 @@ def _add_object_name_arguments(parser: ArgumentParser, kind: str) -> None:
 PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "brokers": _add_brokers_arguments,
     "queues": _add_queues_arguments,
+    "queue": _add_queue_arguments,
     "problems": _add_problems_arguments,
+    "acknowledge": _add_acknowledge_arguments,
+    "silence": _add_silence_arguments,
+    "mark_deploy": _add_mark_deploy_arguments,
     "readiness": _add_readiness_arguments,
     "restart_check": _add_restart_check_arguments,
     "messages": _add_messages_arguments,

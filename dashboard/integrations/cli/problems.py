@@ -2,8 +2,9 @@
 
 from argparse import Namespace
 
+from brokers.core.units.plurals import format_count_with_noun
 from dashboard.integrations.cli.client import ApiError, Client
-from dashboard.integrations.cli.output import print_json, print_table, print_to_stderr
+from dashboard.integrations.cli.output import Json, print_json, print_table, print_to_stderr
 
 
 def run(client: Client, options: Namespace) -> int:
@@ -34,21 +35,30 @@ def _print_broker_problems(client: Client, options: Namespace) -> None:
         client.warn_if_vhost_is_unknown(options.vhost, broker_id)
     if options.json:
         print_json(problems)
-    elif not problems:
-        print_to_stderr("No problems found.")
+        return
+    shown = [problem for problem in problems if options.recommendations or not problem["recommendation"]]
+    if shown:
+        print_problems(client, shown)
     else:
-        rows = [
-            (
-                problem["severity"],
-                problem["status"],
-                client.broker_names.get(problem["broker_id"], str(problem["broker_id"])),
-                problem["vhost"] or "",
-                problem["name"],
-                problem["title"],
-            )
-            for problem in problems
-        ]
-        print_table(("SEVERITY", "STATUS", "BROKER", "VHOST", "OBJECT", "PROBLEM"), rows)
+        print_to_stderr("No problems found.")
+    if hidden := len(problems) - len(shown):
+        print_to_stderr(f"{format_count_with_noun(hidden, 'recommendation')} not shown. Add --recommendations include.")
+
+
+def print_problems(client: Client, problems: list[Json]) -> None:
+    rows = [
+        (
+            problem["severity"],
+            problem["status"],
+            client.broker_names.get(problem["broker_id"], str(problem["broker_id"])),
+            problem["vhost"] or "",
+            problem["name"],
+            problem["title"],
+            problem["key"],
+        )
+        for problem in problems
+    ]
+    print_table(("SEVERITY", "STATUS", "BROKER", "VHOST", "OBJECT", "PROBLEM", "KEY"), rows)
 
 
 def _print_system_problems(client: Client, options: Namespace) -> None:
@@ -58,8 +68,8 @@ def _print_system_problems(client: Client, options: Namespace) -> None:
     elif not problems:
         print_to_stderr("No problems found.")
     else:
-        rows = [(problem["severity"], problem["status"], problem["title"], problem["detail"]) for problem in problems]
-        print_table(("SEVERITY", "STATUS", "PROBLEM", "DETAIL"), rows)
+        rows = [[str(one[name]) for name in ("severity", "status", "title", "detail", "id")] for one in problems]
+        print_table(("SEVERITY", "STATUS", "PROBLEM", "DETAIL", "KEY"), rows)
 
 
 def _mention_system_problems(client: Client) -> None:

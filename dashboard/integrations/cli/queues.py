@@ -3,10 +3,9 @@
 from argparse import Namespace
 from typing import Final
 
-from dashboard.core.lag_accuracy import format_lag_with_accuracy
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import Json, print_json, print_table, print_to_stderr
-from dashboard.integrations.cli.values import UNKNOWN, format_metric, warn_if_broker_data_is_stale
+from dashboard.integrations.cli.values import UNKNOWN, format_lag, format_metric, warn_if_broker_data_is_stale
 
 # Scripts read STATE, so a problem is marked at the end of its row.
 _HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG", "")
@@ -41,9 +40,7 @@ def run(client: Client, options: Namespace) -> int:
 
 def _format_row(queue: Json) -> tuple[str, ...]:
     counts = (format_metric(queue, name) for name in ("ready", "unacked", "consumers"))
-    source = queue["figures"].get("lag_source")
-    lag = format_metric(queue, "time_lag", lambda seconds: format_lag_with_accuracy(seconds, source))
     mark = "problem" if queue["has_problem"] else ""
     if queue["collected"] is not None:
         mark = f"{queue['collected']:,} collected {mark}".strip()
-    return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, queue["state"], *counts, lag, mark
+    return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, queue["state"], *counts, format_lag(queue), mark

@@ -101,6 +101,8 @@ def _build_request_fields(options: Namespace) -> Json:
         fields["max_backlog"] = None
     if options.from_archive is not None:
         fields["inbox"] = options.from_archive
+    if options.group:
+        fields["filters"] = {"groups": options.group}
     if options.no_undo:
         fields["keep_undo"] = False
     if options.doesnt_retry:
