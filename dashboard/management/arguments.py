@@ -4,7 +4,6 @@ from argparse import ArgumentParser
 from collections.abc import Callable
 from typing import Final
 
-from brokers.cluster.probe.load.settings import NUMBERS, LoadTestSettings
 from dashboard.integrations.cli.quantities import build_float_type, build_int_type
 
 ROLES: Final = ("viewer", "operator", "administrator")
@@ -43,32 +42,6 @@ def _add_demo_arguments(parser: ArgumentParser) -> None:
 def _add_drop_future_history_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--yes", action="store_true", help="delete the history; without this flag, only list the affected brokers"
-    )
-
-
-def _add_load_arguments(parser: ArgumentParser) -> None:
-    add = parser.add_argument
-    add("broker", help="the broker's name in Warren")
-    add("--vhost", default="/", help="the vhost for the temporary queue")
-    for name, number in NUMBERS.items():
-        says = f"{number.label}. {number.hint} Default: %(default)s."
-        add(
-            *number.flags,
-            dest=name,
-            type=build_int_type(number.unit),
-            default=getattr(LoadTestSettings(), name),
-            help=says,
-        )
-    add("-a", "--autoack", dest="auto_ack", action="store_true", help="consume without acknowledgments")
-    add("-f", "--flag", choices=["persistent"], help="publish persistent messages")
-    add("-d", "--id", dest="label", default="", help="a label for this run")
-    add("-u", "--queue", help="ignored: the test always declares its own queue")
-    add("-qq", "--quorum-queue", action="store_true", help="use a quorum queue instead of a classic one")
-    add(
-        "--production",
-        default="",
-        metavar="NAME",
-        help="the broker's name again, to confirm a test on a production broker",
     )
 
 
@@ -133,15 +106,6 @@ def _add_rotate_keys_arguments(parser: ArgumentParser) -> None:
         help="if a key is lost, permanently delete the secrets that no key decrypts",
     )
     _add_confirmation_option(parser)
-
-
-def _add_route_arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("broker", help="the broker's name in Warren")
-    parser.add_argument("vhost", help="the vhost's name, such as /")
-    parser.add_argument("exchange", help="amq.default or empty for the default exchange")
-    parser.add_argument("key", help="the routing key")
-    parser.add_argument("--headers", default="", metavar="JSON", help='such as {"region": "eu"}')
-    parser.add_argument("--json", action="store_true", help="print the response of GET /brokers/{id}/route")
 
 
 def _add_run_arguments(parser: ArgumentParser) -> None:
@@ -213,7 +177,6 @@ LOCAL_PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "backup": _add_backup_arguments,
     "demo": _add_demo_arguments,
     "drop_future_history": _add_drop_future_history_arguments,
-    "load": _add_load_arguments,
     "mcp": _add_mcp_arguments,
     "move-to": _add_move_to_arguments,
     "prepare": _add_prepare_arguments,
@@ -221,7 +184,6 @@ LOCAL_PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "reset_second_factor": _add_reset_second_factor_arguments,
     "restore": _add_restore_arguments,
     "rotate_keys": _add_rotate_keys_arguments,
-    "route": _add_route_arguments,
     "run": _add_run_arguments,
     "token": _add_token_arguments,
     "user": _add_user_arguments,

@@ -21,6 +21,7 @@ from dashboard.common.failures import explain_broker_error
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, Text, build_json_response, format_timestamp
 from dashboard.core.forms.json_check import parse_headers_json
+from dashboard.topology.queries.route import ReachedQueue, build_route
 
 router = Router(tags=["topology"])
 # Inline, because the schema name `Kind` belongs to the kinds of objects that have metrics.
@@ -91,6 +92,7 @@ class StepItem(BindingItem):
 class MissItem(BindingItem):
     """A binding that did not match."""
 
+    condition: str = Field(description="The binding's key or headers, in words that may change.")
     why: str
 
 
@@ -119,6 +121,7 @@ class RouteItem(Schema):
     steps: list[StepItem]
     deaths: list[DeathItem]
     nearest: list[MissItem] = Field(description="The bindings that came closest to matching.")
+    reached: list[ReachedQueue] = Field(description="The routes to the first 50 queues, in words that may change.")
 
 
 class SourcesQuery(Schema):
@@ -193,6 +196,7 @@ def route_message(request: HttpRequest, broker_id: int, query: Query[RouteQuery]
 
 
 def serialize_route(topology: Topology, journey: MessageTrace) -> RouteItem:
+    route = build_route(topology, journey)
     return RouteItem(
         at=format_timestamp(topology.read_ms) or "",
         queues=list(journey.queues),
@@ -203,7 +207,11 @@ def serialize_route(topology: Topology, journey: MessageTrace) -> RouteItem:
         deaths=[
             DeathItem(**{name: getattr(death, name) for name in DeathItem.model_fields}) for death in journey.deaths
         ],
-        nearest=[MissItem(why=miss.why, **_serialize_binding(miss.exchange, miss.place)) for miss in journey.near],
+        nearest=[
+            MissItem(why=miss.why, condition=missed.binding, **_serialize_binding(miss.exchange, miss.place))
+            for miss, missed in zip(journey.near, route.missed, strict=True)
+        ],
+        reached=list(route.reached),
     )
 
 

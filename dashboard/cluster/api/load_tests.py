@@ -10,11 +10,12 @@ from pydantic import ConfigDict, Field
 from brokers.cluster.probe.load.runs import BrokerSample, LoadTestRun, list_load_test_jobs
 from brokers.cluster.probe.load.settings import NUMBERS, LoadTestSettings
 from brokers.cluster.probe.load.tally import LoadFigures
-from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from brokers.jobs.worker import Worker
+from dashboard.accounts.api.auth import CommandRequest, get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404
 from dashboard.accounts.rights import Role
 from dashboard.cluster.actions import load_tests as acting
-from dashboard.cluster.queries.probe.load_formatting import list_load_test_warnings
+from dashboard.cluster.queries.probe.load_formatting import describe_planned_load_test, list_load_test_warnings
 from dashboard.cluster.queries.probe.load_runs import get_load_test_or_404
 from dashboard.core.api.quantities import Count, accept_text
 from dashboard.core.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp
@@ -62,6 +63,8 @@ class LoadTest(Schema):
     """
 
     id: int
+    number: int = Field(description="Each broker's tests are numbered from 1.")
+    description: str
     created_at: Moment
     by: str
     state: str
@@ -86,9 +89,10 @@ def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> S
     The test can slow down the broker's other clients. Requires the administrator role on the broker.
     """
     broker = get_broker_or_404(get_api_rights(request), broker_id)
-    job = acting.start_load_test(
-        get_api_actor(request), broker, LoadTestSettings(**body.model_dump(exclude={"confirm"})), body.confirm
-    )
+    load = LoadTestSettings(**body.model_dump(exclude={"confirm"}))
+    # A local command may have no worker, so it runs the test in its own process.
+    claim = Worker().claim_job if isinstance(request, CommandRequest) else None
+    job = acting.start_load_test(get_api_actor(request), broker, load, body.confirm, claim=claim)
     return Status(201, _serialize_load_test(LoadTestRun(job)))
 
 
@@ -126,6 +130,8 @@ def stop_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str,
 def _serialize_load_test(run: LoadTestRun) -> dict[str, Any]:
     return {
         "id": run.job.pk,
+        "number": run.number,
+        "description": describe_planned_load_test(run.settings),
         "created_at": format_timestamp(run.job.created_ms),
         "by": run.job.by_whom,
         "state": run.job.state,

@@ -4,6 +4,7 @@ from argparse import ArgumentParser, BooleanOptionalAction
 from collections.abc import Callable
 from typing import Final
 
+from brokers.cluster.probe.load.settings import NUMBERS, LoadTestSettings
 from dashboard.integrations.cli.access_arguments import add_access_arguments
 from dashboard.integrations.cli.quantities import build_float_type, build_int_type
 
@@ -358,6 +359,41 @@ def _add_definitions_arguments(parser: ArgumentParser) -> None:
     )
 
 
+def _add_route_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("vhost", help="the vhost's name, such as /")
+    parser.add_argument("exchange", help="amq.default or empty for the default exchange")
+    parser.add_argument("key", help="the routing key")
+    parser.add_argument("--headers", default="", metavar="JSON", help='such as {"region": "eu"}')
+    parser.add_argument("--json", action="store_true", help="print the response of GET /brokers/{id}/route")
+
+
+def _add_load_arguments(parser: ArgumentParser) -> None:
+    add = parser.add_argument
+    add("broker", help=_BROKER)
+    add("--vhost", default="/", help="the vhost for the temporary queue")
+    for name, number in NUMBERS.items():
+        says = f"{number.label}. {number.hint} Default: %(default)s."
+        add(
+            *number.flags,
+            dest=name,
+            type=build_int_type(number.unit),
+            default=getattr(LoadTestSettings(), name),
+            help=says,
+        )
+    add("-a", "--autoack", dest="auto_ack", action="store_true", help="consume without acknowledgments")
+    add("-f", "--flag", choices=["persistent"], help="publish persistent messages")
+    add("-d", "--id", dest="label", default="", help="a label for this run")
+    add("-u", "--queue", help="ignored: the test always declares its own queue")
+    add("-qq", "--quorum-queue", action="store_true", help="use a quorum queue instead of a classic one")
+    add(
+        "--production",
+        default="",
+        metavar="NAME",
+        help="the broker's name again, to confirm a test on a production broker",
+    )
+
+
 def _add_api_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("path", help="a route under /api/v1, such as brokers/prod/connections")
     parser.add_argument(
@@ -401,5 +437,7 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "teams": _add_teams_arguments,
     "dashboards": _add_dashboards_arguments,
     "access": add_access_arguments,
+    "route": _add_route_arguments,
+    "load": _add_load_arguments,
     "api": _add_api_arguments,
 }

@@ -20,7 +20,7 @@ from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.integrations.cli.output import CliError, discard_stdout, print_to_stderr
 
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
-_NEVER_REMOTE: Final = frozenset({"route", "load", "user", "token"})
+_NEVER_REMOTE: Final = frozenset({"user", "token"})
 # Exit status 1 is a result of these commands.
 _ERROR_STATUS: Final = {"access": 3, "definitions": 2, "readiness": 2, "restart_check": 2, "search": 2}
 
