@@ -8,10 +8,10 @@ from typing import NoReturn
 
 from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
-from django.core.management import CommandError
+from django.core.management import CommandError, load_command_class
 
 from dashboard.core.config import environment as env
-from dashboard.core.config.data_folder import describe_missing_database, is_offline_check
+from dashboard.core.config.data_folder import COMMAND, describe_missing_database, is_offline_check
 from dashboard.install.command_help import format_command_overview, get_version_string
 from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 from dashboard.integrations.cli.main import get_error_status, run_command_if_remote
@@ -32,14 +32,21 @@ def main() -> None:
     if "--version" in arguments or arguments == ["version"]:
         sys.stdout.write(f"{get_version_string()}\n")
         return
-    if arguments in ([], ["help"], ["--help"], ["-h"]):
-        sys.stdout.write(f"{format_command_overview()}\n")
+    if arguments in ([], ["help"], ["--help"], ["-h"], ["help", "--all"]):
+        sys.stdout.write(f"{format_command_overview(include_repair='--all' in arguments)}\n")
         return
     if arguments[0] == "help" or {"-h", "--help"} & {*arguments}:
         _print_command_help(arguments)
         return
+    if arguments[0] == "completion":
+        _print_completion(arguments[1:])
+        return
     if (status := run_command_if_remote(arguments)) is not None:
         sys.exit(status)
+    _run_locally(arguments)
+
+
+def _run_locally(arguments: list[str]) -> None:
     if arguments[0] == "make_key" or is_offline_check(arguments):
         # These commands must work with a broken key list, and must not create a key file.
         env.override_variable("WARREN_SECRET_KEYS", Fernet.generate_key().decode())
@@ -69,6 +76,16 @@ def _print_command_help(arguments: list[str]) -> None:
     with TemporaryDirectory() as folder:
         os.environ["WARREN_DATA_DIR"] = folder
         runner.execute()
+
+
+def _print_completion(arguments: list[str]) -> None:
+    """Run the command without Django's setup, which would create a data folder on a machine that has no Warren."""
+    command = load_command_class("dashboard", "completion")
+    try:
+        options = command.create_parser(COMMAND, "completion").parse_args(arguments)
+    except CommandError as error:
+        _exit_with_error("completion", str(error))
+    command.handle(**vars(options))
 
 
 def _exit_with_error(command: str, message: str) -> NoReturn:

@@ -10,6 +10,7 @@ from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.version import get_version
 from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 
+_REPAIR: Final = "Repair"
 # All of Warren's commands, grouped by purpose.
 COMMANDS: Final = {
     "Run Warren": {
@@ -19,8 +20,9 @@ COMMANDS: Final = {
         "run": "run one process, for service managers and containers",
         "doctor": "check this installation and suggest fixes",
         "mcp": "run an MCP server for an AI assistant on standard input and output",
+        "completion": "print a script for shell completion",
     },
-    "Query a running Warren": {
+    "Monitor": {
         "brokers": "list brokers",
         "queues": "list a broker's queues",
         "queue": "show one queue's status and failure groups",
@@ -54,11 +56,13 @@ COMMANDS: Final = {
         "backup": "back up all data to a file",
         "restore": "restore a backup",
         "move-to": "copy all data to a PostgreSQL database",
+        "make_key": "print a new encryption key for stored credentials",
+        "rotate_keys": "re-encrypt stored credentials with the first key",
+    },
+    _REPAIR: {
         "compact_database": "remove the remains of erased messages",
         "drop_future_history": "delete history stored while the clock was ahead",
         "resend_audit": "forward audit log entries again",
-        "make_key": "print a new encryption key for stored credentials",
-        "rotate_keys": "re-encrypt stored credentials with the first key",
     },
 }
 
@@ -67,8 +71,8 @@ def get_version_string() -> str:
     return f"Warren {get_version()}"
 
 
-def format_command_overview() -> str:
-    """Return the help text that lists all commands."""
+def format_command_overview(*, include_repair: bool) -> str:
+    """Return the help text that lists the commands."""
     width = max(len(name) for names in COMMANDS.values() for name in names) + 3
     lines = [
         f"{get_version_string()}: the console for everyone who runs RabbitMQ.",
@@ -76,6 +80,8 @@ def format_command_overview() -> str:
         f"Usage: {COMMAND} COMMAND [options]",
     ]
     for heading, names in COMMANDS.items():
-        lines += ["", heading, *(f"  {name:<{width}}{says}" for name, says in names.items())]
-    lines += ["", *textwrap.wrap(f"{CONNECTION_HELP} Remote commands: {', '.join(PARSERS)}.", 100)]
-    return "\n".join([*lines, "", f"{COMMAND} COMMAND --help lists a command's options."])
+        if include_repair or heading != _REPAIR:
+            lines += ["", heading, *(f"  {name:<{width}}{says}" for name, says in names.items())]
+    lines += ["", *textwrap.wrap(f"{CONNECTION_HELP} Remote commands: {', '.join(PARSERS)}.", 100), ""]
+    lines.append(f"{COMMAND} COMMAND --help lists a command's options. {COMMAND} help --all adds the repair commands.")
+    return "\n".join(lines)

@@ -30,6 +30,10 @@ def _add_backup_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("file", help="the file to write, or - for standard output; overwrites an existing backup")
 
 
+def _add_completion_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("shell", choices=("bash", "zsh", "fish"))
+
+
 def _add_demo_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--compose-host",
@@ -175,6 +179,7 @@ def _add_user_arguments(parser: ArgumentParser) -> None:
 
 LOCAL_PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "backup": _add_backup_arguments,
+    "completion": _add_completion_arguments,
     "demo": _add_demo_arguments,
     "drop_future_history": _add_drop_future_history_arguments,
     "mcp": _add_mcp_arguments,

@@ -18,6 +18,16 @@ class WarrenCommand(BaseCommand):
     """
 
     requires_system_checks = ()
+    # Django's own options still work, but the help leaves them out.
+    suppressed_base_arguments = {
+        "--version",
+        "--verbosity",
+        "--settings",
+        "--pythonpath",
+        "--traceback",
+        "--no-color",
+        "--force-color",
+    }
 
     def create_parser(self, prog_name: str, subcommand: str, **options: Any) -> CommandParser:
         """Return the parser of the command named `subcommand`."""

@@ -14,6 +14,7 @@ DESCRIPTIONS: Final = {
     "compact_database": (
         "Rewrite the database's files without the remains of erased messages. This blocks writes, so stop Warren first."
     ),
+    "completion": "Print a script that completes commands and options in a shell.",
     "dashboards": "Export dashboards to a YAML file, or apply a dashboards file.",
     "definitions": (
         "Export, compare or import a broker's definitions. Exit status: 0 if the broker matches the file, 1 if it "

@@ -3,11 +3,10 @@
 import argparse
 from collections.abc import Iterator
 
-from django.core.management import BaseCommand, get_commands, load_command_class
+from django.core.management import load_command_class
 
 from dashboard.install.command_help import COMMANDS
 from dashboard.install.reference.markdown import render_page, render_table
-from dashboard.integrations.cli.arguments import PARSERS
 
 
 def render_command_reference() -> str:
@@ -15,24 +14,18 @@ def render_command_reference() -> str:
     blocks = [f"`warren COMMAND --help` prints the same information. See also {guide}."]
     for heading, names in COMMANDS.items():
         blocks.append(f"## {heading}")
-        for name, summary in names.items():
-            parser: argparse.ArgumentParser
-            if name in get_commands():
-                parser = load_command_class("dashboard", name).create_parser("warren", name)
-            else:
-                parser = argparse.ArgumentParser(description=f"{summary[0].upper()}{summary[1:]}.")
-                PARSERS[name](parser)
+        for name in names:
+            parser = load_command_class("dashboard", name).create_parser("warren", name)
             blocks += [f"### {name}", *_render_command_usage(f"warren {name}", parser, parser.description or "")]
     return render_page("Commands", *blocks)
 
 
 def _render_command_usage(command: str, parser: argparse.ArgumentParser, summary: str) -> Iterator[str]:
     """Yield a command's usage and options, followed by those of its subcommands."""
-    django_options = {action.dest for action in _list_parser_arguments(BaseCommand().create_parser("warren", ""))}
     actions = [
         action
         for action in _list_parser_arguments(parser)
-        if action.dest not in django_options and action.help != argparse.SUPPRESS
+        if action.dest != "help" and action.help != argparse.SUPPRESS
     ]
     subcommands = next((action for action in actions if action.nargs == argparse.PARSER), None)
     arguments = [action for action in actions if action is not subcommands]

@@ -9,6 +9,7 @@ from dashboard.integrations.cli.access_arguments import add_access_arguments
 from dashboard.integrations.cli.quantities import build_float_type, build_int_type
 
 ALL_MESSAGES: Final = 1_000_000_000
+CONNECTION_OPTIONS: Final = ("--url", "--token", "--ca-file")
 CONNECTION_HELP: Final = (
     "To use a remote Warren, add --url URL or set WARREN_URL, and set WARREN_TOKEN to an API token. "
     "For a private CA, add --ca-file FILE."

@@ -16,7 +16,7 @@ from django.core.management import CommandError
 
 from dashboard.core.config import environment as env
 from dashboard.core.config.data_folder import COMMAND, is_offline_check
-from dashboard.integrations.cli.arguments import PARSERS
+from dashboard.integrations.cli.arguments import CONNECTION_OPTIONS, PARSERS
 from dashboard.integrations.cli.output import CliError, discard_stdout, print_to_stderr
 
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
@@ -35,7 +35,7 @@ def run_command_if_remote(arguments: Sequence[str]) -> int | None:
     If the command should run locally instead, do nothing and return None.
     """
     parser = argparse.ArgumentParser(prog=COMMAND, add_help=False, allow_abbrev=False)
-    for option in ("--url", "--token", "--ca-file"):
+    for option in CONNECTION_OPTIONS:
         parser.add_argument(option)
     connection, rest = parser.parse_known_args(arguments)
     name = rest[0] if rest else ""
