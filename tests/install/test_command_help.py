@@ -1,6 +1,7 @@
 """Command-line help lists Warren's own commands and creates no files."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -26,6 +27,8 @@ from dashboard.management.descriptions import DESCRIPTIONS
         (["replay", "--help"], "--to-queue"),
         (["up", "--help"], "WARREN_PORT"),
         (["migrate", "--help"], "--fake"),
+        (["completion", "zsh"], "#compdef warren"),
+        (["completion", "fish"], "complete -c warren"),
     ],
 )
 def test_help_creates_no_data_folder(tmp_path: Path, arguments: list[str], says: str) -> None:
@@ -66,6 +69,32 @@ def test_help_loads_neither_settings_nor_models():
     assert "import 'dashboard.command_line'" in done.stderr
     assert "import 'dashboard.settings'" not in done.stderr
     assert "import 'django.db.models'" not in done.stderr
+
+
+def test_short_help_leaves_out_repair_commands_and_the_options_of_django(monkeypatch, capsys):
+    for arguments, is_listed in ((["--help"], False), (["help", "--all"], True)):
+        monkeypatch.setattr(sys, "argv", ["warren", *arguments])
+        command_line.main()
+        assert ("drop_future_history" in capsys.readouterr().out) == is_listed
+    for name in DESCRIPTIONS:
+        text = load_command_class("dashboard", name).create_parser("warren", name).format_help()
+        assert not re.search("--settings|--pythonpath|--traceback|--verbosity|-color", text), name
+
+
+def test_bash_completes_commands_options_and_choices(monkeypatch, capsys):
+    monkeypatch.setattr(sys, "argv", ["warren", "completion", "bash"])
+    command_line.main()
+    script = capsys.readouterr().out
+    for typed, expected in (
+        ("ackn", "acknowledge"),
+        ("replay --gr", "--group"),
+        ("queues --ur", "--url"),
+        ("token rev", "revoke"),
+        ("problems --severity cr", "critical"),
+    ):
+        press_tab = f"COMP_WORDS=(warren {typed}); COMP_CWORD={len(typed.split())}; _shtab_warren; echo $COMPREPLY"
+        done = subprocess.run(["bash"], input=f"{script}\n{press_tab}", capture_output=True, text=True, check=True)
+        assert done.stdout.strip() == expected, done.stderr
 
 
 def test_choices_list_every_role_and_process():

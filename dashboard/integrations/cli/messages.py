@@ -80,6 +80,8 @@ def _peek(client: Client, options: Namespace) -> ReadResult:
     except ApiError as error:
         if "allow_policy" in error.errors:
             raise CliError(f"{error.errors['allow_policy']} {ALLOW_POLICY_HINT}") from error
+        if "Archive them" in str(error):
+            raise CliError(f"{error} Use --take on Warren's machine.") from error
         raise
     messages = response["messages"]
     archived = sum(message["inbox_id"] is not None for message in messages)

@@ -76,6 +76,8 @@ def run(client: Client, options: Namespace) -> int:
     print_to_stderr(replay["outcome_summary"])
     print_json({name: replay["counts"][name] for name in _COUNTS} | {"outcome": outcome}, indent=None)
     lines = _describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
+    if options.group and outcome == "empty":
+        lines.append("No message is in that failure group. The `queue` command lists the keys.")
     for line in lines:
         print_to_stderr(line)
     # The default chose the archive, although the queue has newer messages.

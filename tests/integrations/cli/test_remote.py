@@ -42,11 +42,19 @@ def warren(live_server, monkeypatch, capsys):
     return run
 
 
-def test_problems_include_recommendations_unless_filtered(warren):
+def test_problems_can_be_filtered_by_recommendation(warren):
     store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
     for option, expected in (("include", [False, True]), ("exclude", [False]), ("only", [True])):
         items = json.loads(warren("problems", "shop", "--json", "--recommendations", option)[1])
         assert [item["recommendation"] for item in items] == expected
+
+
+def test_table_of_problems_leaves_out_recommendations_unless_asked(warren):
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    _, table, note = warren("problems")
+    assert (len(table.splitlines()), note) == (2, "1 recommendation not shown. Add --recommendations include.\n")
+    assert "not replicated" in warren("problems", "--recommendations", "include")[1]
+    assert len(json.loads(warren("problems", "--json")[1])) == 2
 
 
 def test_system_problems_are_mentioned_and_listed_separately(warren):
