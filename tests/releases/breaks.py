@@ -171,6 +171,14 @@ BREAKS: tuple[Break, ...] = (
     Break("Archiving requires the permission to replay", unrecorded="The scenarios archive as an administrator."),
     Break("A ledger is masked when it is shown", unrecorded="No scenario adds a masking rule."),
     Break("Commands have one name and one output format", names=tuple(_remove_look_command())),
+    Break("Local commands print what remote ones do", unrecorded="No scenario compares their notes and errors."),
+    Break(
+        "The table of `problems` leaves out recommendations",
+        names=tuple(
+            _change_default("commands", f"{one} problems default --recommendations", "include", None)
+            for one in _COMMANDS
+        ),
+    ),
     Break("Repeated keys and huge thresholds are refused", unrecorded="No scenario has such input."),
     Break("A failure group's key selects only that group", unrecorded="No scenario uses a key from before 1.3."),
     Break("`5M` is no longer a duration", unrecorded="No scenario has such input."),
