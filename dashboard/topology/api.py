@@ -112,6 +112,22 @@ class DeathItem(Schema):
     again: list[str] = Field(description="The receiving queues that the message has already passed through.")
 
 
+class ReachedStep(Schema):
+    """An exchange on the route to a queue."""
+
+    exchange: str
+    condition: str = Field(description="The binding's key or headers. Empty if it matches every message.")
+    alternate: bool
+
+
+class ReachedItem(Schema):
+    """The route to one queue, for display. The wording may change."""
+
+    queue: str
+    steps: list[ReachedStep]
+    dead_lettering: list[str] = Field(description="What happens if the queue dead-letters the message.")
+
+
 class RouteItem(Schema):
     """The route that a message would take. Nothing was published."""
 
@@ -121,7 +137,7 @@ class RouteItem(Schema):
     steps: list[StepItem]
     deaths: list[DeathItem]
     nearest: list[MissItem] = Field(description="The bindings that came closest to matching.")
-    reached: list[ReachedQueue] = Field(description="The routes to the first 50 queues, in words that may change.")
+    reached: list[ReachedItem] = Field(description="The first 50 queues.")
 
 
 class SourcesQuery(Schema):
@@ -195,6 +211,13 @@ def route_message(request: HttpRequest, broker_id: int, query: Query[RouteQuery]
     return serialize_route(topology, trace_message(topology, exchange, query.key, headers))
 
 
+def _serialize_reached_queue(reached: ReachedQueue) -> ReachedItem:
+    steps = [
+        ReachedStep(exchange=step.exchange, condition=step.binding, alternate=step.alternate) for step in reached.steps
+    ]
+    return ReachedItem(queue=reached.queue, steps=steps, dead_lettering=[detail for _, detail in reached.after])
+
+
 def serialize_route(topology: Topology, journey: MessageTrace) -> RouteItem:
     route = build_route(topology, journey)
     return RouteItem(
@@ -211,7 +234,7 @@ def serialize_route(topology: Topology, journey: MessageTrace) -> RouteItem:
             MissItem(why=miss.why, condition=missed.binding, **_serialize_binding(miss.exchange, miss.place))
             for miss, missed in zip(journey.near, route.missed, strict=True)
         ],
-        reached=list(route.reached),
+        reached=[_serialize_reached_queue(one) for one in route.reached],
     )
 
 

@@ -20,7 +20,7 @@ def _print_route(route: Json) -> None:
         print_line("The message would not reach any queue.")
     for arrival in route["reached"]:
         print_line(f"{arrival['queue']}  {', then '.join(map(_describe_step, arrival['steps']))}")
-        for _, detail in arrival["after"]:
+        for detail in arrival["dead_lettering"]:
             print_line(f"    {detail}")
     if omitted := len(route["queues"]) - len(route["reached"]):
         print_line(f"{omitted} more queues. Use --json to list all.")
@@ -33,4 +33,4 @@ def _print_route(route: Json) -> None:
 def _describe_step(step: Json) -> str:
     if step["alternate"]:
         return f"via the alternate exchange of {step['exchange']}"
-    return f"via {step['exchange'] or _DEFAULT_EXCHANGE} ({step['binding'] or 'any key'})"
+    return f"via {step['exchange'] or _DEFAULT_EXCHANGE} ({step['condition'] or 'any key'})"
