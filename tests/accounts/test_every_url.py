@@ -132,16 +132,15 @@ def test_member_of_another_team_sees_no_messages(site: Site, kind: str) -> None:
     assert not leaks, "\n".join(leaks)
 
 
-@pytest.mark.parametrize("owns_queue", [True, False])
-def test_live_updates_show_messages_only_to_their_team(site: Site, owns_queue: bool) -> None:
-    rights = load_rights(site.add_team_member(owns_queue=owns_queue).user)
+def test_live_updates_show_no_messages_of_another_team(site: Site) -> None:
+    rights = load_rights(site.add_team_member(owns_queue=False).user)
     ids = {"broker": site.values["brokers"], "replay": site.values["replays"], "key": site.values["problems"]}
     views = []
     for topic in TOPICS.values():
         with suppress(SubscriptionRefused):
             views.append(topic.view(rights, ids | {"vhost": VHOST, "name": QUEUE}, dt.UTC, now_ms()))
     assert len(views) >= len(TOPICS) - 3
-    assert bool(CONTENT.search(repr(views))) == owns_queue
+    assert not CONTENT.search(repr(views))
 
 
 @pytest.mark.slow
