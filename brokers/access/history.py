@@ -97,6 +97,8 @@ def _load_recent_plan_steps(broker: Broker, since_ms: int) -> dict[Key, PlanStep
     """
     running = Plan.objects.filter(broker=broker, claimed_until_ms__gt=clock.now_ms())
     steps = PlanStep.objects.exclude(outcome=StepOutcome.FAILED).select_related("plan")
+    # Decoding a large plan once for each of its steps would hold the write lock for minutes.
+    steps = steps.defer("plan__edits", "plan__preview", "plan__connection_check")
     recent = steps.filter(match_unindexed("plan__broker", broker.pk), at_ms__gte=since_ms)
     rows = sorted((*recent, *steps.filter(plan__in=running)), key=lambda row: (row.plan_id, row.number))
     return {get_record_key(row): row for row in rows}

@@ -5,8 +5,10 @@ import json
 import pika
 import pytest
 import yaml
+from django.db import connection
+from django.test.utils import CaptureQueriesContext
 
-from brokers.access.models import Plan
+from brokers.access.models import AccessChange, Plan
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
@@ -74,3 +76,13 @@ def test_errors_name_the_entry_of_the_file(any_place):
         status, problem = post(api, any_place, "file/plan", {"vhosts": {vhost: {"permissions": {name: row}}}})
         assert (status, expected in problem["errors"]["body"]) == (422, True), problem
     assert not Plan.objects.exists()
+
+
+def test_history_does_not_load_a_plans_preview_for_each_step(any_place):
+    user, vhost = any_place.user("app"), any_place.vhost("shop")
+    with CaptureQueriesContext(connection) as queries:
+        plan, _ = any_place.apply({"operation": "set_permissions", "user": user, "vhost": vhost, **NOTHING})
+    assert AccessChange.objects.get(user=user, kind="permissions").plan == plan
+    joins = [query["sql"] for query in queries if 'FROM "access_planstep" INNER JOIN "access_plan"' in query["sql"]]
+    assert joins
+    assert not any('"preview"' in sql for sql in joins)
