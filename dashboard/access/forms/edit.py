@@ -1,15 +1,17 @@
 """The form for editing a broker's users, vhosts and permissions."""
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
-from urllib.parse import quote, unquote
 
 from django import forms
 
 from brokers.access import history
 from brokers.access.models import AccessSeen
 from brokers.access.plans.edits import EXPRESSIONS, OPERATIONS, USER_LIMITS, VHOST_LIMITS, Edit, EditError, parse_edits
-from brokers.access.records import Key, RecordKind, Records, Value
+from brokers.access.records import Key, RecordKind, Value
+from brokers.access.state import fetch_record
+from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Choice, Name, WholeNumber
@@ -37,13 +39,21 @@ _MOST_NAMES: Final = 1_000
 _KEYS: Final = ("user", "vhost", "exchange")
 _MANY_VHOSTS: Final = ("vhosts", "vhost_pattern")
 _LIMITS: Final = {"set_user_limits": USER_LIMITS, "set_vhost_limits": VHOST_LIMITS}
+_EDITED_KINDS: Final = {
+    "set_permissions": RecordKind.PERMISSIONS,
+    "set_topic_permissions": RecordKind.TOPIC_PERMISSIONS,
+    "set_user_tags": RecordKind.USER,
+    "set_user_limits": RecordKind.USER_LIMITS,
+    "set_vhost_limits": RecordKind.VHOST_LIMITS,
+}
 _NOT_A_LIMIT: Final = "Enter a whole number, or leave it blank for no limit."
 
 
 class AccessEditForm(Form):
     """The form for changing a RabbitMQ user, vhost or permission.
 
-    It is prefilled with the broker's current values. Validation stores the requested changes in `edits`.
+    It is prefilled with the broker's current values. Validation stores only the changed fields in `edits`, so that
+    someone else's change to another field stays.
     """
 
     user = Name("User", attrs={"list": "access-users"})
@@ -79,21 +89,28 @@ class AccessEditForm(Form):
 
     edits: tuple[Edit, ...]
 
-    def __init__(self, records: Records, operation: str, entered: Mapping[str, str], *, posted: bool = False) -> None:
-        self.records, self.operation, self.title = records, operation, TITLES[operation]
+    def __init__(
+        self, operation: str, entered: Mapping[str, str], current: Value | None, *, posted: bool = False
+    ) -> None:
+        """`current` has the edited object's values on the broker. It is None if the broker couldn't be read."""
+        self.operation = operation
+        self.title = TITLES[operation]
         needed, possible = OPERATIONS[operation]
         names = [name for name in (*needed, *possible, *_LIMITS.get(operation, ())) if name != "limits"]
         self.keys = {name: entered.get(name, "") for name in names if name in _KEYS}
         self.value_names = [name for name in names if name not in _KEYS]
         # Whether the value fields are prefilled with the broker's current values for the keys.
-        self.loads = operation.startswith("set_")
-        values = self._get_current_values(self.keys) | dict(entered)
-        if posted and self.can_load_current_values and entered.get("of") != self.encoded_object_id:
-            # The form was submitted before the values for these keys were loaded, so fill in blank and unchanged fields
-            # now.
-            keys = dict(zip(self.keys, map(unquote, entered.get("of", "").split("/")), strict=False))
-            shown, current = self._get_current_values(keys), self._get_current_values(self.keys)
-            values |= {name: text for name, text in current.items() if entered.get(name, "") in {"", shown[name]}}
+        self.loads = operation in _EDITED_KINDS
+        # The broker's values at the time when the form was rendered.
+        shown = {name: entered.get(f"shown-{name}", "") for name in self.value_names}
+        self.current = shown if current is None else {name: _format_field_value(current.get(name)) for name in shown}
+        values = self.current | dict(entered)
+        # A browser removes line breaks from a text field.
+        self.changed = [name for name in shown if entered.get(name) not in {None, re.sub("[\r\n]", "", shown[name])}]
+        if posted and self.loads:
+            values |= {name: text for name, text in self.current.items() if name not in self.changed}
+            if "tags" in self.changed:
+                values["tags"] = _merge_tags(shown["tags"], values["tags"], self.current["tags"])
         super().__init__(values if posted else None, initial=values)
         names += ["only"] if operation in EXPRESSIONS else []
         names += (["vhosts"] if operation == "add_vhost" else _MANY_VHOSTS) if "vhost" in needed else []
@@ -111,7 +128,7 @@ class AccessEditForm(Form):
         if isinstance(only := self.fields.get("only"), Choice):
             names = EXPRESSIONS[self.operation]
             every = f"{', '.join(names[:-1])} and {names[-1]}".capitalize()
-            only.choices = [("", every), *((name, f"Only {name}") for name in names)]
+            only.choices = [("", "The edited fields"), ("all", every), *((name, f"Only {name}") for name in names)]
 
     @property
     def parent_tab_url_name(self) -> str:
@@ -124,19 +141,9 @@ class AccessEditForm(Form):
         return self.operation == "set_permissions"
 
     @property
-    def can_load_current_values(self) -> bool:
-        """Whether the user has selected which object to edit, so that its current values can be loaded."""
-        return self.loads and all(value for name, value in self.keys.items() if name != "exchange")
-
-    @property
-    def encoded_object_id(self) -> str:
-        """A URL-encoded string that identifies the user, vhost or permission being edited."""
-        return "/".join(quote(value, safe="") for value in self.keys.values())
-
-    @property
     def fields_by_section(self) -> dict[str, list[forms.BoundField]]:
         """The bound fields, grouped by page section."""
-        groups = {"key": self.keys, "only": ["only"], "value": self.value_names, "more": _MANY_VHOSTS}
+        groups = {"key": self.keys, "value": self.value_names, "more": (*_MANY_VHOSTS, "only")}
         return {group: [self[name] for name in names if name in self.fields] for group, names in groups.items()}
 
     @property
@@ -145,13 +152,6 @@ class AccessEditForm(Form):
         error.
         """
         return any(field.value() or field.errors for field in self.fields_by_section["more"])
-
-    @property
-    def autocomplete_suggestions(self) -> dict[str, list[str]]:
-        """Autocomplete suggestions for user and vhost names, keyed by the ID of the <datalist> element."""
-        users = sorted(key.user for key in self.records if key.kind is RecordKind.USER)
-        vhosts = sorted(key.vhost for key in self.records if key.kind is RecordKind.VHOST)
-        return {"access-users": users[:_MOST_NAMES], "access-vhosts": vhosts[:_MOST_NAMES]}
 
     def clean(self) -> None:
         """Validate the requested change, using the same rules as the API."""
@@ -165,33 +165,52 @@ class AccessEditForm(Form):
         """Return the cleaned values in the API's JSON format for edits."""
         needed, possible = OPERATIONS[self.operation]
         edit: dict[str, Any] = {"operation": self.operation}
+        saved = self._list_fields_to_save()
         for name in (*needed, *possible):
             value = self.cleaned_data.get(name, "")
             if name == "vhost":
                 edit |= _parse_vhost_selection(self.cleaned_data)
             elif name == "limits":
-                edit["limits"] = {limit: self.cleaned_data[limit] for limit in _LIMITS[self.operation]}
+                edit["limits"] = {limit: self.cleaned_data[limit] for limit in saved}
             elif name == "without_password":
                 edit |= {name: True} if value else {}
             elif name == "tags":
-                edit["tags"] = [tag.strip() for tag in value.split(",") if tag.strip()]
+                edit["tags"] = _split_tags(value)
             elif name in EXPRESSIONS.get(self.operation, ()):
                 # A blank expression is valid and allows nothing.
-                edit |= {name: value.replace("\r", "")} if self.cleaned_data["only"] in {"", name} else {}
+                edit |= {name: value.replace("\r", "")} if name in saved else {}
             elif value or name in needed:
                 edit[name] = value.replace("\r", "")
         return edit
 
-    def _get_current_values(self, keys: Mapping[str, str]) -> dict[str, str]:
-        """Return the edited object's current settings on the broker, formatted as form values."""
-        record = _get_initial_values(self.records, self.operation, keys)
-        return {name: _format_field_value(record.get(name)) for name in self.value_names}
+    def _list_fields_to_save(self) -> list[str]:
+        only = self.cleaned_data.get("only")
+        if only:
+            return self.value_names if only == "all" else [only]
+        # An unchanged form creates a missing permission, or copies the current values to more vhosts.
+        return self.changed or self.value_names
 
 
-def load_stored_access_records(broker: Broker) -> Records:
-    """Return the stored copy of a broker's users, vhosts and permissions, or an empty dict."""
+def get_edited_key(operation: str, entered: Mapping[str, str]) -> Key | None:
+    """Return the record whose values the form shows, or None if there is none, or its names are incomplete."""
+    names = {name: entered.get(name, "") for name in OPERATIONS[operation][0] if name in _KEYS}
+    return Key(_EDITED_KINDS[operation], **names) if operation in _EDITED_KINDS and all(names.values()) else None
+
+
+def fetch_current_values(broker: Broker, key: Key) -> Value:
+    """Raises BrokerError."""
+    # Without topic permissions every routing key is allowed.
+    missing = {"write": ".*", "read": ".*"} if key.kind is RecordKind.TOPIC_PERMISSIONS else {}
+    return fetch_record(get_management_user_client(broker), key) or missing
+
+
+def load_name_suggestions(broker: Broker) -> dict[str, list[str]]:
+    """Return the last known user and vhost names, keyed by the ID of the <datalist> element."""
     row = AccessSeen.objects.filter(broker=broker, at_ms__isnull=False).first()
-    return history.unpack_records(bytes(row.records)) if row else {}
+    records = history.unpack_records(bytes(row.records)) if row else {}
+    users = sorted(key.user for key in records if key.kind is RecordKind.USER)
+    vhosts = sorted(key.vhost for key in records if key.kind is RecordKind.VHOST)
+    return {"access-users": users[:_MOST_NAMES], "access-vhosts": vhosts[:_MOST_NAMES]}
 
 
 def get_permissions_fetch_error(broker: Broker) -> str:
@@ -208,19 +227,14 @@ def _parse_vhost_selection(entered: Mapping[str, str]) -> dict[str, Any]:
     return {"vhost": names[0] if len(names) == 1 else names or vhost}
 
 
-def _get_initial_values(records: Records, operation: str, entered: Mapping[str, str]) -> Value:
-    user, vhost = entered.get("user", ""), entered.get("vhost", "")
-    keys = {
-        "set_permissions": Key(RecordKind.PERMISSIONS, user, vhost),
-        "set_topic_permissions": Key(RecordKind.TOPIC_PERMISSIONS, user, vhost, entered.get("exchange", "")),
-        "set_user_tags": Key(RecordKind.USER, user),
-        "set_user_limits": Key(RecordKind.USER_LIMITS, user),
-        "set_vhost_limits": Key(RecordKind.VHOST_LIMITS, vhost=vhost),
-    }
-    if operation == "set_topic_permissions" and user and vhost and entered.get("exchange"):
-        # Without topic permissions every routing key is allowed.
-        return records.get(keys[operation], {"write": ".*", "read": ".*"})
-    return records.get(keys[operation], {}) if operation in keys else {}
+def _split_tags(text: str) -> list[str]:
+    return [tag.strip() for tag in text.split(",") if tag.strip()]
+
+
+def _merge_tags(shown: str, entered: str, current: str) -> str:
+    """Return the current tags, with the user's additions and without the user's removals."""
+    old, new, now = (set(_split_tags(text)) for text in (shown, entered, current))
+    return ", ".join(sorted((now - (old - new)) | (new - old)))
 
 
 def _format_field_value(value: object) -> str:

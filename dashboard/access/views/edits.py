@@ -22,7 +22,13 @@ from brokers.rabbitmq.errors import BrokerError
 from dashboard.access.actions import plans as acting
 from dashboard.access.actions import reviews
 from dashboard.access.forms.checks import NewPasswordForm
-from dashboard.access.forms.edit import AccessEditForm, get_permissions_fetch_error, load_stored_access_records
+from dashboard.access.forms.edit import (
+    AccessEditForm,
+    fetch_current_values,
+    get_edited_key,
+    get_permissions_fetch_error,
+    load_name_suggestions,
+)
 from dashboard.access.queries.edits.connections import fetch_plan_connections
 from dashboard.access.queries.edits.history import build_history_page
 from dashboard.access.queries.edits.plan import build_plan_page
@@ -51,15 +57,19 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
     entered = (request.POST if request.method == "POST" else request.GET).dict()
     operation = entered.get("operation", "")
     operation = operation if operation in OPERATIONS else "set_permissions"
-    records = load_stored_access_records(broker)
-    form = AccessEditForm(records, operation, entered, posted=request.method == "POST")
+    key, current, unread = get_edited_key(operation, entered), None, ""
+    try:
+        current = fetch_current_values(broker, key) if key else {}
+    except BrokerError as error:
+        unread = f"{error.detail} {error.remedy}".strip()
+    form = AccessEditForm(operation, entered, current, posted=request.method == "POST")
     if request.headers.get("HX-Target") == "edit-values":
-        if not form.can_load_current_values:
+        if key is None or unread:
             return HttpResponse(status=HTTPStatus.NO_CONTENT)
-        current = AccessEditForm(records, operation, form.keys)
-        return render(request, "access/edits/values.html", {"broker": broker, "form": current})
-    problem = ""
-    if form.is_valid():
+        loaded = AccessEditForm(operation, form.keys, current)
+        return render(request, "access/edits/values.html", {"broker": broker, "form": loaded})
+    problem = unread if form.is_valid() else ""
+    if form.is_valid() and not unread:
         try:
             plan = acting.plan_edits(get_request_actor(request), broker, form.edits)
         except EditError as error:
@@ -74,7 +84,8 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
         "broker": broker,
         "form": form,
         "problem": problem or " ".join(map(str, form.non_field_errors())),
-        "unread": get_permissions_fetch_error(broker),
+        "unread": unread if key else get_permissions_fetch_error(broker),
+        "suggestions": load_name_suggestions(broker),
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem else HTTPStatus.OK
     return render(request, "access/edits/edit.html", context, status=status)

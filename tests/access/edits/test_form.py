@@ -7,20 +7,16 @@ from typing import Any
 
 import pytest
 from django.core.management import CommandError, call_command
+from django.http import HttpResponse
 
-from brokers.access import history
-from brokers.access.models import AccessSeen
-from brokers.access.plans.edits import OPERATIONS, Edit, EditError, parse_edits
-from brokers.access.records import Key, RecordKind
-from brokers.registry.models import Broker
+from brokers.access.plans.edits import OPERATIONS, EditError, parse_edits
 from dashboard.access.forms.edit import TITLES, AccessEditForm
-from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.warren.pages import read_html
+from tests.support.warren.pages import read_html, signed_in
 
 ENTERED = {
     "user": "billing",
@@ -39,7 +35,7 @@ ENTERED = {
 
 
 def submit_edit_form(operation: str, entered: dict[str, str]) -> dict[str, Any]:
-    form = AccessEditForm({}, operation, entered, posted=True)
+    form = AccessEditForm(operation, entered, {}, posted=True)
     assert form.errors == {}
     return form.as_json()
 
@@ -143,52 +139,30 @@ def test_form_changes_only_the_chosen_permission() -> None:
     entered = {**ENTERED, "only": "read"}
     edit = {"operation": "set_permissions", "user": "billing", "vhost": "/"}
     assert submit_edit_form("set_permissions", entered) == {**edit, "read": "b"}
-    assert submit_edit_form("set_permissions", ENTERED) == {**edit, "configure": "", "write": "a", "read": "b"}
+    assert submit_edit_form("set_permissions", ENTERED) == {**edit, "write": "a", "read": "b"}
+    assert submit_edit_form("set_permissions", {**ENTERED, "only": "all"})["configure"] == ""
+    assert "write" not in submit_edit_form("set_permissions", {**ENTERED, "shown-write": "a\r\n"})
     topic = {**edit, "operation": "set_topic_permissions", "exchange": "amq.topic"}
-    assert submit_edit_form("set_topic_permissions", {**entered, "read": "", "of": "billing/%2F/amq.topic"}) == {
+    assert submit_edit_form("set_topic_permissions", {**entered, "read": ""}) == {
         **topic,
         "read": "",
     }
 
 
-@pytest.mark.django_db
-def test_form_loads_current_values_for_user_and_vhost(monkeypatch: pytest.MonkeyPatch) -> None:
-    broker = make_broker("shop")
-    row = {"configure": "", "write": "^a$", "read": "^b$"}
-    other = {"configure": "", "write": "^shop$", "read": "^shop$"}
-    records = {
-        Key(RecordKind.PERMISSIONS, "billing", "/"): row,
-        Key(RecordKind.PERMISSIONS, "billing", "shop"): other,
-        Key(RecordKind.USER_LIMITS, "billing"): {"max-channels": -1, "max-connections": 5},
-    }
-    AccessSeen.objects.create(broker=broker, at_ms=1, records=history.pack_records(records))
-    browser = make_api_client(None).client
-    browser.force_login(make_user("root", Role.ADMINISTRATOR))
-    page, asked = f"/brokers/{broker.pk}/access/edit", {"user": "billing", "vhost": "/", "read": "left over"}
-    answer = browser.get(page, asked, headers={"HX-Target": "edit-values"})
-    assert 'value="^a$"' in read_html(answer)
-    assert "left over" not in read_html(answer)
-    answer = browser.get(page, {"user": "billing", "vhost": ""}, headers={"HX-Target": "edit-values"})
-    assert answer.status_code == 204
-    # Submitting the form before it has loaded the current values does not clear them.
-    planned: list[tuple[Edit, ...]] = []
+def test_form_loads_current_values_for_user_and_vhost(any_place: BrokerSandbox) -> None:
+    user, vhost = any_place.user("billing"), any_place.vhost("shop")
+    any_place.permit(user, vhost, write="^a$")
+    any_place.real.api("PUT", f"user-limits/{user}/max-channels", {"value": -1})
+    any_place.real.api("PUT", f"user-limits/{user}/max-connections", {"value": 5})
+    browser = signed_in(make_user("root", Role.ADMINISTRATOR))
 
-    def plan_edits(_actor: Actor, _broker: Broker, edits: tuple[Edit, ...]) -> None:
-        planned.append(edits)
-        raise ActionRefusedError("The broker is away.")
+    def load(**query: str) -> HttpResponse:
+        return browser.get(f"/brokers/{any_place.broker.pk}/access/edit", query, headers={"HX-Target": "edit-values"})
 
-    monkeypatch.setattr("dashboard.access.views.edits.acting.plan_edits", plan_edits)
-    assert browser.post(page, {"user": "billing", "vhost": "/"}).status_code == 422
-    browser.post(page, {"user": "billing", "vhost": "/", "write": "", "read": "^c$", "of": "billing/%2F"})
-    assert [(edits[0].write, edits[0].read) for edits in planned] == [("^a$", "^b$"), ("", "^c$")]
-    # Values loaded for another vhost are not applied to this one, but typed values are.
-    shown = {"user": "billing", "write": "^a$", "read": "^typed$", "of": "billing/%2F"}
-    browser.post(page, {**shown, "vhost": "shop"})
-    assert (planned[-1][0].write, planned[-1][0].read) == ("^shop$", "^typed$")
-    limits = read_html(
-        browser.get(page, {"operation": "set_user_limits", "user": "billing"}, headers={"HX-Target": "edit-values"})
-    )
-    assert 'value="5"' in limits
-    assert "-1" not in limits
-    answer = browser.get(page, {"operation": "add_user", "user": "new"}, headers={"HX-Target": "edit-values"})
-    assert answer.status_code == 204
+    patterns = read_html(load(user=user, vhost=vhost, read="left over"))
+    assert ('value="^a$"' in patterns, "left over" in patterns) == (True, False)
+    limits = read_html(load(operation="set_user_limits", user=user))
+    assert ('value="5"' in limits, "-1" in limits) == (True, False)
+    assert load(user=user, vhost="").status_code == load(operation="add_user", user="new").status_code == 204
+    for name in ("nobody", ".", "..", "a/b", "a\0", "a" * 300):
+        assert load(user=name, vhost=name).status_code in {200, 204}
