@@ -29,7 +29,7 @@ def record_access_change_authors(broker_id: int, since_ms: int, **_: Any) -> Non
     for change in recent:
         for subject, deleted in causes[change.pk]:
             if found := authors.find_authors(subject, change.since_ms, change.at_ms, deleted=deleted):
-                AccessChange.objects.filter(pk=change.pk).update(author=describe_authors(found))
+                AccessChange.objects.filter(pk=change.pk, by_whom="").update(author=describe_authors(found))
                 break
 
 

@@ -1,11 +1,12 @@
 """Records the history of a broker's users, vhosts, permissions and limits."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 import msgspec
 import zstandard
 from django.db import transaction
+from django.db.models import QuerySet
 
 from brokers.access.authors import record_access_change_authors
 from brokers.access.models import AccessChange, AccessSeen, Plan, PlanStep, StepOutcome
@@ -29,7 +30,8 @@ def record_access_changes(
     with transaction.atomic():
         AccessSeen.objects.get_or_create(broker=broker)
         last = AccessSeen.objects.select_for_update().get(broker=broker)
-        if began_ms and last.at_ms is not None and last.at_ms > began_ms:
+        newer = AccessChange.objects.filter(broker=broker, at_ms__range=(began_ms + 1, now))
+        if began_ms and last.at_ms is not None and (last.at_ms > began_ms or newer.exists()):
             return 0
         rows: dict[Key, AccessChange] = {}
         packed = pack_records(records)
@@ -55,11 +57,34 @@ def record_access_changes(
     return len(rows)
 
 
-def record_password_change(plan: Plan, key: Key, value: Value | None) -> None:
-    """Record that a plan changed a user's password."""
+def record_changes_to_keys(broker: Broker, keys: Collection[Key], records: Records, latest_id: int) -> None:
+    """Like `record_access_changes`, for only `keys`. `latest_id` is the last change before `records` were fetched."""
+    with transaction.atomic():
+        last = AccessSeen.objects.select_for_update().get(broker=broker)
+        stored, now = unpack_records(bytes(last.records)), clock.now_ms()
+        outdated = set(map(get_record_key, select_changes_after(broker, latest_id)))
+        compared = (Change(key, stored.get(key), records.get(key)) for key in sorted(keys) if key not in outdated)
+        if not (changes := [change for change in compared if not is_same_value(*change)]):
+            return
+        since = last.at_ms or now
+        steps = _load_recent_plan_steps(broker, since)
+        rows = (_build_change_row(broker, change, since, now, steps.get(change.key)) for change in changes)
+        AccessChange.objects.bulk_create(rows, batch_size=500)
+        updated = stored | {change.key: change.after for change in changes}
+        last.records = pack_records({key: value for key, value in updated.items() if value is not None})
+        last.save(update_fields=["records"])
+    record_access_change_authors(broker.pk, now)
+
+
+def select_changes_after(broker: Broker, change_id: int) -> QuerySet[AccessChange]:
+    return AccessChange.objects.filter(match_unindexed("broker", broker.pk), pk__gt=change_id)
+
+
+def record_password_change(broker: Broker, key: Key, value: Value | None, plan: Plan | None = None) -> None:
+    """Record that a user got a new password, which a poll can't detect."""
     now = clock.now_ms()
-    row = _build_change_row(plan.broker, Change(key, value, value), now, now, None)
-    row.password, row.plan, row.by_whom = True, plan, plan.applied_by
+    row = _build_change_row(broker, Change(key, value, value), now, now, None)
+    row.password, row.plan, row.by_whom = True, plan, plan.applied_by if plan else ""
     row.save()
 
 

@@ -141,10 +141,10 @@ class AccessChange(RecordChange):
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="access_changes")
     since_ms = models.BigIntegerField()
     at_ms = models.BigIntegerField()
-    # The plan that made the change and the user who applied it. Both are empty for changes made outside Warren.
+    # The member who made the change, and its plan if it had one. Both are empty for changes made outside Warren.
     by_whom = models.CharField(max_length=150, blank=True, default="")
     plan = models.ForeignKey(Plan, on_delete=models.SET_NULL, null=True, related_name="+")
-    # The broker users who made a change outside Warren, if the event listener saw it.
+    # The broker users who made a change outside Warren, if the event listener saw it, or member_changes.GATEWAY.
     author = models.TextField(blank=True, default="", db_default="")
 
     class Meta:

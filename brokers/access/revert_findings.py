@@ -9,23 +9,17 @@ from typing import Final
 from django.db.models import Q
 
 from brokers.access.history import get_record_key
+from brokers.access.member_changes import GATEWAY
 from brokers.access.models import AccessChange
 from brokers.access.records import Key, RecordKind, is_same_value
 from brokers.core.clock import DAY_MS
 from brokers.core.severity import Severity
-from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.findings import AccessFinding, quote_regex_for_display
 from brokers.registry.models import Broker
 
 _PERIOD_MS: Final = 90 * DAY_MS
-_IN_WARREN: Final = Q(plan__isnull=False) | ~Q(by_whom="")
-_LONGEST_IMPORT: Final = dt.timedelta(days=1)
-_OPERATIONS: Final = (
-    "definitions.import",
-    *(name for name in OPERATIONS if name.startswith(("user.", "permission.", "topic_permission.", "vhost.set"))),
-)
-# Undoing an exchange's deletion restores its topic permissions.
-_ACCESS_ACTIONS: Final = (*_OPERATIONS, *(f"{name}.undo" for name in (*_OPERATIONS, "exchange.delete")))
+# The gateway's clients are tools such as Terraform.
+_IN_WARREN: Final = (Q(plan__isnull=False) | ~Q(by_whom="")) & Q(author="")
 _GRANTING: Final = frozenset({RecordKind.USER, RecordKind.PERMISSIONS, RecordKind.TOPIC_PERMISSIONS})
 _SUBJECTS: Final = {
     RecordKind.USER: "user {user}",
@@ -49,7 +43,7 @@ def iter_revert_findings(broker: Broker, now_ms: int) -> Iterator[AccessFinding]
         if not is_same_value(key := get_record_key(change), change.before, change.after):
             histories[key].append(change)
     for key, newest_first in histories.items():
-        if (reverted := _find_reverted_change(key, newest_first)) and not _may_be_operation(broker, newest_first[0]):
+        if reverted := _find_reverted_change(key, newest_first):
             yield _build_finding(key, reverted, newest_first[0])
 
 
@@ -64,17 +58,8 @@ def _find_reverted_change(key: Key, newest_first: Sequence[AccessChange]) -> Acc
     return series[0] if any(is_same_value(key, one.before, current.after) for one in series) else None
 
 
-def _may_be_operation(broker: Broker, change: AccessChange) -> bool:
-    """Return whether a member ran an operation, import or undo that could have made a change without a plan."""
-    since, until = (dt.datetime.fromtimestamp(ms / 1000, dt.UTC) for ms in (change.since_ms, change.at_ms))
-    entries = broker.audit_entries.filter(at__range=(since - _LONGEST_IMPORT, until), action__in=_ACCESS_ACTIONS)
-    entries = entries.filter(Q(finished_at__gte=since) | Q(finished_at=None)).exclude(outcome="refused")
-    # Only the gateway stores a body. Its clients are tools such as Terraform.
-    return entries.exclude(intent__has_key="body").exists()
-
-
 def _is_from_warren(change: AccessChange) -> bool:
-    return bool(change.plan_id or change.by_whom)
+    return bool(change.plan_id or change.by_whom) and not change.author
 
 
 def _build_finding(key: Key, own: AccessChange, revert: AccessChange) -> AccessFinding:
@@ -95,6 +80,8 @@ def _identify_author(author: str) -> tuple[str, str]:
     """Return who reverted a change, and where the old value is probably kept."""
     if not author:
         return "Something else", "the definitions file, operator resource or Terraform code that manages it"
+    if author == GATEWAY:
+        return "A gateway client", "the tool that uses the gateway, such as Terraform"
     if author == "RabbitMQ":
         return "A definitions import", "the definitions file that RabbitMQ loads"
     if author == "rabbitmqctl":

@@ -1,5 +1,6 @@
 """Fetches the current users, vhosts, permissions and limits from a running broker."""
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any
@@ -37,6 +38,11 @@ class _ListedVhost(VhostWithMetadata, frozen=True):
     """A vhost from `GET /api/vhosts`. The name is missing while the vhost is being deleted."""
 
     name: str = ""
+
+
+class _UserWithHash(msgspec.Struct, frozen=True):
+    name: str
+    password_hash: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +128,16 @@ def fetch_record(client: Client, key: Key) -> Value | None:
         case RecordKind.VHOST_LIMITS:
             limits = _fetch_resource_or_none(api, ["vhost-limits", key.vhost], tuple[VhostLimits, ...]) or ()
     return build_records(users, vhosts, rows, topics, limits).get(key)
+
+
+def fetch_password_hashes(broker: Broker, names: Collection[str]) -> dict[str, str | None]:
+    """Fetch the hashes of those users that exist, to notice a new password. Never store them. Raises BrokerError."""
+    api = get_management_api(broker)
+    if len(names) > 1:
+        users = _fetch_resource(api, ["users"], tuple[_UserWithHash, ...])
+    else:
+        users = tuple(user for name in names for user in _fetch_resource_as_tuple(api, ["users", name], _UserWithHash))
+    return {user.name: user.password_hash for user in users if user.name in names}
 
 
 def get_management_api(broker: Broker) -> Management:

@@ -365,7 +365,7 @@ class _PlanRunner:
             self.result.passwords[step.key.user] = password
             if step.change.before is not None:
                 # A password change can't be detected later, so record it now.
-                history.record_password_change(self.plan, step.key, now)
+                history.record_password_change(self.plan.broker, step.key, now, self.plan)
         self._save_outcome(row, StepOutcome.DONE)
 
     def _save_outcome(self, row: PlanStep, outcome: StepOutcome, detail: str = "") -> None:

@@ -4,17 +4,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from brokers.access.member_changes import list_imported_access_steps
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.definitions.comparison import Difference, Status, compare_definitions
 from brokers.rabbitmq.definitions.import_calls import import_records_and_yield_failures
 from brokers.rabbitmq.definitions.import_plan import Batch, plan_import, plan_user_restore
-from brokers.rabbitmq.definitions.sections import USERS, VHOSTS
+from brokers.rabbitmq.definitions.sections import QUEUES, USERS, VHOSTS
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, RejectedError, truncate_as_single_line
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.cluster.actions.definitions import fetch_definitions_for_comparison
-from dashboard.cluster.queries.import_access import list_permission_steps
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 from dashboard.operations.actions.steps import StepRunner
 
@@ -77,7 +77,8 @@ class DefinitionsImporter:
         runner, position, first = self.runner, 2 * self.position, batch.differences[0]
         if batch.step is None:
             runner.record_undo(position, batch.label, batch.build_undo_steps())
-            with runner.end_revoked_access(list_permission_steps(batch.differences)):
+            steps = list_imported_access_steps({first.section.name: [row.record for row in batch.differences]})
+            with runner.change_access(steps):
                 for difference, error in import_records_and_yield_failures(runner.calls.client, batch.differences):
                     self._record_rejected_definition(difference, error)
             runner.mark_step_done(position)
@@ -166,8 +167,16 @@ class DefinitionsImporter:
         ]
 
     def _describe_failure(self, difference: Difference) -> str:
-        reason = self.errors.get(difference.key, "RabbitMQ reported no error, but the broker still differs.")
+        reason = self.errors.get(difference.key) or _explain_skipped_object(difference)
         return f"{format_object_name(difference, self.vhost)}: {reason}"
+
+
+def _explain_skipped_object(difference: Difference) -> str:
+    queue = difference.record if difference.section is QUEUES else None
+    is_replicated = queue and queue["arguments"].get("x-queue-type") in {"quorum", "stream"}
+    if queue and is_replicated and (queue["auto_delete"] or not queue["durable"]):
+        return "RabbitMQ skipped it: a quorum queue or a stream must be durable, and can't be auto-delete."
+    return "RabbitMQ reported no error, but the broker still differs."
 
 
 def format_object_name(difference: Difference, vhost: str) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
-from brokers.access.records import Key, RecordKind
+from brokers.access.member_changes import GATEWAY, list_imported_access_steps
 from brokers.messages.followed.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.reading.consuming.memory_budget import count_messages_that_fit
 from brokers.messages.reading.peek.report import PeekReport
@@ -22,8 +22,7 @@ from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Role
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import messages
-from dashboard.operations.actions.revocations import end_revoked_access
-from dashboard.operations.queries.revocations import list_permission_keys
+from dashboard.operations.actions.revocations import change_access
 
 _PERMISSIONS: Final = {"replay": Permission.REPLAY, "purge": Permission.PURGE, "close": Permission.CLOSE}
 # A margin over the cost of an unacked message, because the management API also encodes each message as JSON.
@@ -89,7 +88,8 @@ def send_and_audit_broker_request(
             if route.action in _REMOVALS:
                 record_affected_object(broker, done.entry_id, route.action, {"vhost": vhost, **names})
             notes: list[str] = []
-            with end_revoked_access(broker, _list_permission_keys(route, names, body), done.entry_id, notes.append):
+            steps = _list_steps(route.action, names, body)
+            with change_access(broker, steps, done.entry_id, notes.append, author=GATEWAY):
                 answer = call()
             done.detail = " ".join((f"RabbitMQ answered {answer.status}.", *notes))
             if answer.status >= HTTPStatus.BAD_REQUEST:
@@ -101,13 +101,13 @@ def send_and_audit_broker_request(
     return answer
 
 
-def _list_permission_keys(route: WriteRoute, names: Mapping[str, str], body: Mapping[str, Any]) -> list[Key]:
-    if route.action != "definitions.import":
-        return list_permission_keys([Step(route.action, dict(names))])
-    # RabbitMQ ignores permissions when it imports into one vhost.
-    rows = None if "vhost" in names else body.get("permissions")
-    records = [row for row in rows if isinstance(row, dict)] if isinstance(rows, list) else []
-    return [Key(RecordKind.PERMISSIONS, str(row.get("user")), str(row.get("vhost"))) for row in records]
+def _list_steps(action: str, names: Mapping[str, str], body: Mapping[str, Any]) -> list[Step]:
+    """Return the operations that a request amounts to, as far as they can change access."""
+    if action == "definitions.import":
+        return list_imported_access_steps(body, names.get("vhost", ""))
+    if action == "user.delete" and not names and isinstance(body.get("users"), list):
+        return [Step(action, {"name": name}) for name in body["users"]]
+    return [Step(action, {"exchange": body.get("exchange", ""), **names})]
 
 
 class _FailedError(Exception):

@@ -4,11 +4,13 @@ import json
 from collections.abc import Iterable
 from http import HTTPStatus
 
+from brokers.access.member_changes import record_member_changes
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.management.urls import build_api_url
+from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
@@ -43,7 +45,9 @@ def grant_monitoring_access(actor: Actor, broker: Broker, new_vhosts: Iterable[s
             intent={"user": user, "vhosts": vhosts[:_NAMES_LOGGED]},
         ) as done:
             client = get_management_user_client(broker)
-            added = sum(_add_blank_permissions_if_missing(client, vhost, user) for vhost in vhosts)
+            steps = [Step("permission.set", {"user": user, "vhost": vhost}) for vhost in vhosts]
+            with record_member_changes(broker, steps, done.entry_id):
+                added = sum(_add_blank_permissions_if_missing(client, vhost, user) for vhost in vhosts)
             done.detail = (
                 f"Added the monitoring user {user} to {format_count_with_noun(added, 'vhost')} so that Warren can "
                 "list the queues. The user got no configure, write or read permission."

@@ -1,27 +1,29 @@
 """Closes the connections that keep revoked access, because RabbitMQ doesn't recheck a running client."""
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from brokers.access.member_changes import record_member_changes
 from brokers.access.plans.connection_check import CloseResult, ConnectionCheck, check_connections
 from brokers.access.plans.connections import AffectedConnection
 from brokers.access.plans.steps import PlannedChange
-from brokers.access.records import Key, Records, diff_records
+from brokers.access.records import Records, diff_records
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.connections.close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
+from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionSource, Actor, act, get_startup_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import load_rights
 from dashboard.common import failures
-from dashboard.operations.queries.revocations import fetch_permissions
+from dashboard.operations.queries.revocations import fetch_permissions, list_permission_keys
 
 _AUDITED_NAMES: Final = 500
 
@@ -36,16 +38,17 @@ def load_entry_actor(entry_id: int | None) -> Actor:
 
 
 @contextmanager
-def end_revoked_access(
-    broker: Broker, keys: Collection[Key], entry_id: int, report: Callable[[str], None]
+def change_access(
+    broker: Broker, steps: Sequence[Step], entry_id: int, report: Callable[[str], None], *, author: str = ""
 ) -> Iterator[None]:
-    """Change the permissions `keys` in this block, as part of an audited action. Raises BrokerError only before it.
+    """Run `steps` in this block, as part of an audited action. Raises BrokerError only before it.
 
-    If connections were affected, `report` gets a summary.
+    The access history gets their changes. If they revoked the access of connections, `report` gets a summary.
     """
-    before = fetch_permissions(broker, keys)
+    before = fetch_permissions(broker, list_permission_keys(steps))
     try:
-        yield
+        with record_member_changes(broker, steps, entry_id, author=author):
+            yield
     finally:
         # A request that failed may still have changed some of them.
         if before and (check := _close_revoked_connections(broker, before, entry_id)) and check.summary:

@@ -27,10 +27,9 @@ from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_un
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.preview import Loss
 from dashboard.common.queues.active_replay import check_no_active_replay
-from dashboard.operations.actions.revocations import end_revoked_access
+from dashboard.operations.actions.revocations import change_access
 from dashboard.operations.queries.losses import DELETES_ON_REQUEST, count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
-from dashboard.operations.queries.revocations import list_permission_keys
 
 State = AuditStep.State
 # How long a step waits to see its change after a request got no response.
@@ -98,7 +97,7 @@ class StepRunner:
         losses, deleted = self._verify_loss_was_confirmed(step)
         row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
         try:
-            with self.end_revoked_access([step]):
+            with self.change_access([step]):
                 self._send_and_wait(change, step, losses, row)
         except UnverifiedChangeError:
             raise
@@ -162,8 +161,8 @@ class StepRunner:
             record_affected_objects(self.broker, self.entry_id, position, change, undo)
         return row
 
-    def end_revoked_access(self, steps: Sequence[Step]) -> AbstractContextManager[None]:
-        return end_revoked_access(self.broker, list_permission_keys(steps), self.entry_id, self.notes.append)
+    def change_access(self, steps: Sequence[Step]) -> AbstractContextManager[None]:
+        return change_access(self.broker, steps, self.entry_id, self.notes.append)
 
     def mark_step_done(self, position: int) -> AuditStep:
         return self._mark_audit_step_done(AuditStep.objects.get(entry=self.entry_id, position=position))
@@ -267,7 +266,7 @@ class StepRunner:
             row.state, row.problem = State.UNKNOWN, _INTERRUPTED
             row.save()
             return row
-        with self.end_revoked_access([step]):
+        with self.change_access([step]):
             self.calls.send(change)
         self._record_changes_in_audit_log(change, row)
         return self._mark_audit_step_done(row)

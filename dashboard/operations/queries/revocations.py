@@ -72,4 +72,4 @@ def count_queues_lost(broker: Broker, connections: Iterable[AffectedConnection],
 
 
 def _build_key(step: Step) -> Key:
-    return Key(RecordKind.PERMISSIONS, step.values["user"], step.values["vhost"])
+    return Key(RecordKind.PERMISSIONS, str(step.values.get("user")), str(step.values.get("vhost")))

@@ -8,6 +8,7 @@ from django.db.models import Q
 from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
 from brokers.alerts.causes import SLACK_MS
+from brokers.core import clock
 from brokers.findings.faults import COLLECTING_STOPPED, DAMAGED, POLICY_COPY, SHORTER_RETENTION
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Problem
@@ -16,6 +17,7 @@ from brokers.rabbitmq.policies.vhost import is_limit_policy
 from brokers.timeline import compare
 from brokers.timeline.models import AffectedObject
 from brokers.timeline.state import POLICY_KINDS
+from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.timeline.queries.event import Category, Event
 from dashboard.timeline.queries.read import OF_OBJECTS, list_changes_in_preceding_hour
@@ -113,8 +115,8 @@ def _iter_other_events(rights: Rights, problem: Problem, start_ms: int) -> Itera
     """Yield the events of an object without its own timeline, such as a node, a user or a shovel."""
     fault = problem.fault
     for category in (Category.NOTES, Category.ACCESS, Category.CONFIGURATION):
-        # A plan that sets a vhost's limits belongs to the whole broker.
-        is_wide = category is Category.ACCESS and _is_about_limits(problem)
+        # A plan or an import that sets a vhost's limits belongs to the whole broker.
+        is_wide = category is not Category.NOTES and _is_about_limits(problem)
         place = TimelineTarget(fault.broker_id, "" if is_wide else fault.vhost)
         events = list_changes_in_preceding_hour(rights, place, start_ms, _MOST_CANDIDATES, categories={category})
         yield from (event for event in events if _is_linked(event, problem))
@@ -133,7 +135,7 @@ def _is_linked(event: Event, problem: Problem) -> bool:
         return event.vhost == fault.vhost and event.action in {"vhost.delete", "vhost.start"}
     if area == "vhost_limit":
         return event.vhost == fault.vhost and _is_about_limits(problem)
-    if area == "access" and _is_about_limits(problem):
+    if area in {"access", "definitions", "parameter", "user_limit"} and _is_about_limits(problem):
         return _has_changed_limits(event, problem)
     if area in {"queue", "exchange", "binding", *POLICY_KINDS}:
         return False
@@ -146,7 +148,10 @@ def _has_changed_limits(event: Event, problem: Problem) -> bool:
     changes = AccessChange.objects.filter(own, broker_id=fault.broker_id)
     if event.position.source == "access":
         return changes.filter(at_ms=event.at_ms, vhost=event.vhost).exists()
-    return event.plan_id is not None and changes.filter(plan_id=event.plan_id).exists()
+    if event.plan_id is not None:
+        return changes.filter(plan_id=event.plan_id).exists()
+    ended = AuditEntry.objects.get(pk=event.position.number).finished_at or clock.now()
+    return changes.filter(since_ms__range=(event.at_ms, ended.timestamp() * 1000)).exclude(by_whom="").exists()
 
 
 def _narrow_to_targets(event: Event, targets: Sequence[TimelineTarget]) -> Event:

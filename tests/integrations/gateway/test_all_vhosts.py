@@ -6,6 +6,9 @@ import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test import Client
 
+from brokers.access.history import record_access_changes
+from brokers.access.models import AccessChange
+from brokers.access.state import fetch_records
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
@@ -50,7 +53,9 @@ def test_lists_include_vhosts_the_monitoring_user_cannot_access(broker, vhost, n
 def test_creating_a_vhost_grants_access_to_the_monitoring_user(broker, new_vhost, with_two_users):
     row = with_two_users("administrator")
     tool = GatewayClient(make_user("root", Role.ADMINISTRATOR), row)
+    record_access_changes(row, fetch_records(row))
     assert tool.call("PUT", f"vhosts/{new_vhost}").status_code == 201
+    assert AccessChange.objects.get(user=row.username, vhost=new_vhost).by_whom == "root"
     assert permissions(broker, new_vhost, row.username) == ("", "", "")
     entry = AuditEntry.objects.get(action="vhost.monitor")
     assert (entry.who, entry.outcome, entry.subject) == ("root", "done", new_vhost)
