@@ -6,11 +6,15 @@ from typing import Final
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning
 from brokers.access.records import RecordKind, Value
+from brokers.access.usage.coverage import read_coverage
 from brokers.access.usage.evidence import Usage, read_activity_per_user_and_vhost
+from brokers.access.usage.operations import UsageSource
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.core.severity import Severity
+from brokers.core.text import formats
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
+from brokers.rabbitmq.permissions.findings import format_name_list
 from brokers.registry.models import Broker
 
 _DAYS: Final = 90
@@ -37,6 +41,23 @@ def warn_about_revoking_used_permissions(
     return [PlanWarning("in_use", Severity.WARNING, text) for text in texts]
 
 
+def warn_about_unseen_clients(broker: Broker, steps: Sequence[PlannedChange]) -> Iterator[PlanWarning]:
+    """Say what Warren can't know about the clients of the users that a plan deletes."""
+    users = [step.key.user for step in steps if step.key.kind is RecordKind.USER and step.change.after is None]
+    if not users:
+        return
+    now = clock.now_ms()
+    events = read_coverage(broker.pk, now - _DAYS * DAY_MS, now)[UsageSource.EVENTS]
+    evidence = "Without the event listener, it also misses short connections."
+    if events.active:
+        evidence = f"The event listener has recorded sign-ins for {formats.format_duration(events.covered_ms / 1000)}."
+    says = (
+        f"Warren can't know whether a client that isn't connected now, such as a nightly job or a script that calls "
+        f"the management API, still uses {format_name_list(users)}. {evidence}"
+    )
+    yield PlanWarning("unseen_clients", Severity.NOTICE, says)
+
+
 def is_permission_revoked(before: Value, after: Value, permission: str, name: str, engine: Engine) -> bool:
     """Return whether a change removes a permission on the named queue or exchange."""
     old, new = before[permission], after[permission]
@@ -50,7 +71,10 @@ def is_permission_revoked(before: Value, after: Value, permission: str, name: st
 def _describe_lost_access(usage: Usage, before: Value, after: Value | None, engine: Engine) -> Iterator[str]:
     if after is None:
         if usage.uses or usage.clients:
-            yield f"{usage.user!r} used vhost {usage.vhost!r} in the last {_DAYS} days and loses access to it."
+            text = f"{usage.user!r} used vhost {usage.vhost!r} in the last {_DAYS} days and loses access to it."
+            if client := max(usage.clients, key=lambda client: client.last_ms, default=None):
+                text += f" Last seen: {client.name or 'unnamed'!r}, at {formats.format_full_time(client.last_ms)}."
+            yield text
         return
     for permission in before:
         names = {use.name for use in usage.get_operations_requiring_permission(permission)}

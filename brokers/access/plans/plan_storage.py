@@ -19,7 +19,7 @@ from brokers.access.plans.drafts import (
 )
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.effects import Objects
-from brokers.access.plans.in_use import warn_about_revoking_used_permissions
+from brokers.access.plans.in_use import warn_about_revoking_used_permissions, warn_about_unseen_clients
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning, WarrenAccounts, build_plan_warnings, warn_about_new_names
 from brokers.access.queue_facts import load_queue_facts
@@ -92,6 +92,7 @@ def create_access_plan(
             *preview.warnings,
             *notes,
             *warn_about_revoking_used_permissions(broker, drawn.steps, state.access.engine),
+            *warn_about_unseen_clients(broker, drawn.steps),
         ),
         effects=preview.effects[:MOST_EFFECTS],
         effects_total=len(preview.effects),

@@ -7,6 +7,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers.rabbitmq.permissions.model import User
+from dashboard.access.queries.connected_clients import fetch_connected_clients
 from dashboard.access.queries.csv_export import build_permissions_table, build_permitted_objects_table
 from dashboard.access.queries.usage import get_user_activity
 from dashboard.access.queries.user_in_vhost import find_permitted_objects
@@ -39,6 +40,7 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     context = {
         "user": user,
         "clients": clients,
+        "connected": fetch_connected_clients(access, name),
         "gaps": gaps,
         "is_listed": name in access.index.access.users,
         "reach": build_user_permission_table(access.index, name, request.path),

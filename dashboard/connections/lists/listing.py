@@ -46,6 +46,7 @@ class ConnectionsQuery(ListQuery):
         "Part of the client name, user or host, case-insensitive.", "Any client", longest=LONGEST
     )
     client: str = declare_text_filter("Exact client name, or the name that a problem shows for it.", "Show all clients")
+    user: str = declare_text_filter("Exact name of the RabbitMQ user.", "Show all users")
     blocked: bool = declare_boolean_filter(
         "Only blocked connections.",
         "Not only blocked",
@@ -127,6 +128,7 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionRowData]):
             line
             for line in rows.singles
             if line.matches_search_and_vhost(search, query.vhost)
+            and query.user in {"", line.first_connection.user}
             and (
                 not query.client
                 or query.client in {line.first_connection.client, normalize_client_name(line.first_connection.client)}

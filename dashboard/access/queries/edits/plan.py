@@ -7,10 +7,11 @@ from typing import Final
 from django.db.models import Exists, OuterRef
 from django.utils.safestring import SafeString
 
+from brokers.access.history import get_record_key
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.drafts import PlanPreview
 from brokers.access.plans.plan_runner import get_plan_state
-from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
+from brokers.access.plans.plan_storage import load_plan_edits, load_plan_preview, load_planned_change
 from brokers.access.records import Key, RecordKind
 from brokers.core.severity import Severity
 from brokers.core.units.plurals import format_count_with_noun
@@ -51,6 +52,7 @@ class PlanPage:
     rows: tuple[ChangeRow, ...]
     total: int
     done: int
+    is_undone: bool
 
     @property
     def omitted_count(self) -> int:
@@ -78,7 +80,13 @@ class PlanPage:
         done = [row.step for row in self.rows if row.step.outcome == StepOutcome.DONE]
         names = [step.user for step in done if step.kind == RecordKind.USER and step.before is None]
         permitted = {step.user for step in done if step.kind == RecordKind.PERMISSIONS}
-        return next((name for name in names if name not in permitted), "")
+        return next((name for name in names if name not in permitted and not self.is_undone), "")
+
+    @property
+    def copied_user(self) -> str:
+        """The name of the user that an applied plan copied, or ""."""
+        copies = (edit for edit in load_plan_edits(self.plan) if edit.new_user and self.can_be_undone)
+        return next((edit.user or "" for edit in copies), "")
 
     @property
     def warnings(self) -> list[tuple[Severity, SafeString]]:
@@ -97,10 +105,8 @@ class PlanPage:
 
     @property
     def can_be_undone(self) -> bool:
-        """Whether the plan can be undone, which requires that it has stopped running and applied at least
-        one change.
-        """
-        return self.done > 0 and self.state in {PlanState.APPLIED, PlanState.STOPPED}
+        """Whether the plan has stopped running, and has applied a change that wasn't undone."""
+        return self.done > 0 and not self.is_undone and self.state in {PlanState.APPLIED, PlanState.STOPPED}
 
 
 def build_plan_page(plan: Plan) -> PlanPage:
@@ -111,7 +117,20 @@ def build_plan_page(plan: Plan) -> PlanPage:
     rows = tuple(_build_change_row(step) for step in (*failed, *rest))
     total, done = steps.count(), steps.filter(outcome=StepOutcome.DONE).count()
     state = get_plan_state(plan)
-    return PlanPage(plan, format_plan_title(plan), state, _STATES[state], load_plan_preview(plan), rows, total, done)
+    undone = _find_undone_keys(plan)
+    is_undone = bool(undone) and not _find_applied_keys(plan) - undone
+    words = ("Undone" if is_undone else "Partly undone", "idle", "idle") if undone else _STATES[state]
+    return PlanPage(plan, format_plan_title(plan), state, words, load_plan_preview(plan), rows, total, done, is_undone)
+
+
+def _find_applied_keys(plan: Plan) -> set[Key]:
+    return set(map(get_record_key, plan.steps.filter(outcome=StepOutcome.DONE).only(*Key._fields, "plan")))
+
+
+def _find_undone_keys(plan: Plan) -> set[Key]:
+    """Return the records that undo plans have restored, unless those plans were undone in turn."""
+    undos = plan.undos.exclude(applied_ms=None)
+    return {key for undo in undos for key in _find_applied_keys(undo) - _find_undone_keys(undo)}
 
 
 def format_plan_title(plan: Plan) -> str:
