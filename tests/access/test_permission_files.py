@@ -349,3 +349,9 @@ def test_responses_of_a_real_broker(place: BrokerSandbox) -> None:
     for path, error in ((f"definitions/{vhost}", "export of one vhost"), ("users", "list of users")):
         with pytest.raises(FileError, match=error):
             read_permission_file(fetch(path))
+
+
+@all_cases("empty", [",,,,", ";;;;", '"","","","",""', ", , , ,", ",,,,,,"])
+def test_spreadsheets_empty_row_is_skipped(empty: str) -> None:
+    text = "user,vhost,configure,write,read\nbilling,shop,^invoices$,^invoices$,^invoices$\n"
+    assert read_permission_file(f"{text}{empty}\n".encode()) == read_permission_file(text.encode())

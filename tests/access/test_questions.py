@@ -62,3 +62,9 @@ def test_denial_mentions_that_other_routing_keys_may_work(tmp_path: Path, monkey
     (without, with_key), _, _ = run_ask_command(b"\n".join(lines), tmp_path, monkeypatch)
     assert (without["allowed"], with_key["allowed"]) == (False, True)
     assert str(without["why"]).endswith("A different routing key may be allowed.")
+
+
+def test_default_exchange_can_be_named_by_its_label(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    question = {"user": "büro", "vhost": "/", "operation": "basic.publish", "exchange": "(AMQP default)"}
+    [result], _, _ = run_ask_command(json.dumps(question).encode(), tmp_path, monkeypatch)
+    assert (result["allowed"], "'amq.default'" in str(result["why"])) == (True, True)

@@ -116,6 +116,7 @@ def restrict_to_vhosts(index: PermissionIndex, sees: Callable[[str], bool]) -> P
         exchanges={key: exchange for key, exchange in access.exchanges.items() if key[0] in vhosts},
         queues={vhost: names for vhost, names in access.queues.items() if vhost in vhosts},
         destinations={key: names for key, names in access.destinations.items() if key[0] in vhosts},
+        streams=frozenset(key for key in access.streams if key[0] in vhosts),
     )
     if len(index.parts) >= _PARTS:
         index.parts.clear()

@@ -13,7 +13,8 @@ _BANNER: Final = re.compile(r'Listing\s(topic\s)?permissions\s(?:for|in)\s(vhost
 _COLUMNS: Final = frozenset({"user", "vhost", "exchange", "configure", "write", "read"})
 # rabbitmqctl's pretty_table draws lines with a terminal's alternate character set.
 _DRAWN: Final = re.compile(r"\x1b\(0(\w+)\x1b\(B|\x1b\[\d*m")
-_IGNORED: Final = re.compile(r"[-+|:=\s\u2500-\u257f]*|\.\.\.done\.|```\w*")
+# Borders, and the separators of a spreadsheet's empty row.
+_IGNORED: Final = re.compile(r'[,;"\s]+|[-+|:=\s\u2500-\u257f]*|\.\.\.done\.|```\w*')
 _FIRST_LINES: Final = 20
 _MIN_COLUMNS: Final = 4
 

@@ -68,6 +68,8 @@ def decide_access(access: AccessIndex, question: Question) -> AccessDecision:
         return AccessDecision(False, (f"{question.user} has no permissions in vhost {question.vhost}.",))
     if question.operation == "connect":
         return AccessDecision(True, (f"{question.user} has permissions in vhost {question.vhost}.",))
+    if question.operation in {"queue.purge", "basic.get"} and (question.vhost, question.queue) in access.streams:
+        return AccessDecision(False, (f"{question.queue!r} is a stream, which doesn't support {question.operation}.",))
     try:
         needed = [] if _is_direct_reply_to(question) else list(_iter_required_checks(access, question))
     except _DeniedError as error:

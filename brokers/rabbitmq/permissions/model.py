@@ -65,6 +65,13 @@ class Exchange(msgspec.Struct, frozen=True):
 class Queue(msgspec.Struct, frozen=True):
     name: str
     vhost: str
+    type: Any = None
+    arguments: Any = None
+
+    @property
+    def is_stream(self) -> bool:
+        declared = self.arguments.get("x-queue-type") if isinstance(self.arguments, dict) else None
+        return "stream" in (declared, self.type)
 
 
 class Binding(msgspec.Struct, frozen=True):
@@ -112,6 +119,8 @@ class AccessIndex:
     queues: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     # The names of the queues and exchanges that are bound to each (vhost, exchange).
     destinations: Mapping[tuple[str, str], Set[str]] = field(default_factory=dict)
+    # The (vhost, name) of each queue that is a stream.
+    streams: Set[tuple[str, str]] = frozenset()
 
     def get_exchange(self, vhost: str, name: str) -> Exchange | None:
         """Return a declared or built-in exchange, or None if it doesn't exist."""
@@ -143,4 +152,5 @@ def build_access_index(definitions: Definitions, rabbitmq: str = "", erlang: str
         {(one.vhost, one.name): one for one in definitions.exchanges if not is_tap_object(one.name)},
         {vhost: tuple(names) for vhost, names in queues.items()},
         destinations,
+        frozenset((queue.vhost, queue.name) for queue in definitions.queues if queue.is_stream),
     )

@@ -76,4 +76,10 @@ def parse_access_question(fields: object) -> Question:
     missing = [name for name in OPERATIONS[question.operation] if name not in fields]
     if missing:
         raise QuestionError(f"{question.operation} needs {' and '.join(missing)}.")
-    return question
+    names = {name: resolve_exchange_label(getattr(question, name)) for name in ("exchange", "source", "destination")}
+    return msgspec.structs.replace(question, **names)
+
+
+def resolve_exchange_label(name: str) -> str:
+    """Return the empty name for the default exchange's label in RabbitMQ's management UI."""
+    return "" if name == "(AMQP default)" else name

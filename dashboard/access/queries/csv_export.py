@@ -4,11 +4,18 @@ Each row includes the broker, its RabbitMQ version and the time at which the per
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from html import unescape
+from typing import Final
+
+from django.utils.html import strip_tags
 
 from brokers.access.live import LiveClient
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
+from brokers.rabbitmq.permissions.question import Question
 from dashboard.access.queries.findings import WHY
+from dashboard.access.queries.markup import unescape_quoted_text
+from dashboard.access.queries.permission_check import CheckOutcome, PermissionCheckResult, get_form_values
 from dashboard.access.queries.queue_or_exchange import WARREN_ACTIONS, ObjectAccess, OperationAccess
 from dashboard.access.queries.through_warren import AllowedPrincipal, WarrenAccess
 from dashboard.access.queries.user_in_vhost import PermittedObjects
@@ -16,6 +23,8 @@ from dashboard.access.queries.visible_permissions import VisibleAccess
 from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 
 Table = tuple[Sequence[str], Iterable[Sequence[str]]]
+_CAN_GRANT: Final = ("can_grant", "This administrator can grant itself the permission.")
+_MARKS: Final = {CheckOutcome.UNDECIDABLE: "open", CheckOutcome.EXTERNAL: "open"}
 
 
 def generate_access_csv(visible: VisibleAccess, table: Table) -> Iterator[str]:
@@ -72,6 +81,7 @@ def build_object_access_table(
         [person.user.name, *(text for answer in person.may for text in _build_user_cells(answer)), "rabbitmq_user"]
         for person in who.people
     ]
+    rows += [[one.name, *_CAN_GRANT * len(names), "rabbitmq_user"] for one in who.administrators]
     rows += [
         [one.name, *(text for labels in WARREN_ACTIONS[kind] for text in _build_cells(one, labels)), one.kind]
         for one in warren.principals or ()
@@ -85,7 +95,7 @@ def build_object_access_table(
 
 def _build_user_cells(answer: OperationAccess) -> tuple[str, str]:
     # A filter for "yes" must find a revoked user that is still consuming.
-    return "yes" if answer.mark == "live" else answer.mark, answer.why
+    return "yes" if answer.mark == "live" else answer.mark, answer.plain_why
 
 
 def _build_cells(principal: AllowedPrincipal, labels: Collection[str]) -> tuple[str, str]:
@@ -94,6 +104,28 @@ def _build_cells(principal: AllowedPrincipal, labels: Collection[str]) -> tuple[
         return "no", ""
     mark = "yes" if len(allowed) == len(labels) else "some"
     return mark if principal.is_certain else "open", f"Can {' and '.join(allowed)} through Warren. {principal.why}"
+
+
+def build_answer_table(answer: PermissionCheckResult, question: Question) -> Table:
+    """Return the result of a permission check. Each row repeats the question."""
+    rows: list[Sequence[str]] = []
+    if answer.verdict is not None:
+        why = " ".join(_to_text(reason.detail) for reason in answer.steps)
+        mark = "open" if answer.live or answer.unchecked else _MARKS.get(answer.verdict, answer.verdict.value)
+        rows.append((question.user, mark, f"{why} {_to_text(answer.live or '')}".strip(), "rabbitmq_user"))
+    people = answer.people or ()
+    rows += [(one.user.name, "yes" if one.sure else "open", _to_text(one.why), "rabbitmq_user") for one in people]
+    rows += [(one.name, *_CAN_GRANT, "rabbitmq_user") for one in answer.administrators]
+    warren = answer.warren or WarrenAccess((), "")
+    rows += [(one.name, "yes" if one.is_certain else "open", one.why, one.kind) for one in warren.principals or ()]
+    absent = f"There is no {_to_text(answer.absent)} yet." if answer.absent else ""
+    rows += [("", "", note, "note") for note in (absent, answer.unchecked, warren.note, answer.note) if note]
+    asked = {"vhost": question.vhost, "operation": question.operation, **get_form_values(question)}
+    return (*asked, "user", "may", "why", "type"), ((*asked.values(), *row) for row in rows)
+
+
+def _to_text(html: str) -> str:
+    return unescape(strip_tags(html))
 
 
 def build_permitted_objects_table(objects: PermittedObjects) -> Table:
@@ -116,7 +148,12 @@ def build_findings_table(findings: Iterable[AccessFinding]) -> Table:
     """Return a table of security findings with their explanations and suggested regexes."""
     fields = ("code", "user", "vhost", "permission", "expression", "fix")
     rows = (
-        (finding.severity.value, *(getattr(finding, name) for name in fields), finding.says, WHY.get(finding.code, ""))
+        (
+            finding.severity.value,
+            *(getattr(finding, name) for name in fields),
+            unescape_quoted_text(finding.says),
+            WHY.get(finding.code, ""),
+        )
         for finding in findings
     )
     return ("severity", *fields, "finding", "why"), rows

@@ -22,6 +22,11 @@ def render_quoted_text_as_code(detail: str) -> SafeString:
     return join_html(render_code(_unquote_literal(part)) if number % 2 else part for number, part in parts)
 
 
+def unescape_quoted_text(detail: str) -> str:
+    """Return a sentence as plain text, with each quoted name or regex as a page shows it."""
+    return _QUOTED.sub(lambda match: f"'{_unquote_literal(match[0])}'", detail)
+
+
 def _unquote_literal(part: str) -> str:
     """Remove the quotes, and unescape only what `repr` escaped. A regex keeps its own escapes."""
     if not _STRING_ESCAPES.issuperset(re.findall(r"\\(.)", part)):

@@ -153,7 +153,7 @@ class PermissionCheckResult:
         """The query string that runs the same check for all users."""
         if self.question is None:
             return ""
-        params = {"operation": self.question.operation, "vhost": self.question.vhost, **_get_form_values(self.question)}
+        params = {"operation": self.question.operation, "vhost": self.question.vhost, **get_form_values(self.question)}
         return urlencode({name: value for name, value in params.items() if value})
 
     @property
@@ -175,7 +175,7 @@ class PermissionCheckResult:
             return join_html(())
         operation = _BY_NAME[self.question.operation]
         words: list[str] = [operation.words]
-        for name, text in _get_form_values(self.question).items():
+        for name, text in get_form_values(self.question).items():
             if name == "exchange" and not text:
                 words.append(" the default exchange")
             elif text:
@@ -186,7 +186,7 @@ class PermissionCheckResult:
         return join_html((*words, place, render_code(self.question.vhost)))
 
 
-def _get_form_values(question: Question) -> dict[str, str]:
+def get_form_values(question: Question) -> dict[str, str]:
     """Return the form field values for the operation being checked."""
     return {
         name: question.arguments.get(_ARGUMENTS[name], "") if name in _ARGUMENTS else getattr(question, name)

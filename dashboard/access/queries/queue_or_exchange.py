@@ -11,6 +11,7 @@ from brokers.rabbitmq.permissions.decision import AccessDecision, decide_access
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, User
 from brokers.rabbitmq.permissions.question import Question, parse_access_question
+from dashboard.access.queries.markup import unescape_quoted_text
 from dashboard.access.queries.through_warren import (
     WarrenAccess,
     check_access_through_warren,
@@ -54,6 +55,10 @@ class OperationAccess:
 
     mark: str
     why: str
+
+    @property
+    def plain_why(self) -> str:
+        return unescape_quoted_text(self.why)
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ _GOOD_FOR: Final = {
     ("exchange", "write"): "publish",
     ("exchange", "read"): "bind queues",
 }
+_GOOD_FOR_STREAMS: Final = {("queue", "read"): "consume"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,7 @@ class PermittedObject:
     kind: str
     name: str
     permissions: tuple[str, ...]
+    is_stream: bool = False
 
     @property
     def permission_badges(self) -> list[tuple[str, bool]]:
@@ -41,7 +43,8 @@ class PermittedObject:
         """
         fixed = self.kind == "exchange" and self.name.startswith("amq.")
         useful = [permission for permission in self.permissions if not (fixed and permission == "configure")]
-        return ", ".join(_GOOD_FOR[self.kind, permission] for permission in useful)
+        operations = (_GOOD_FOR | _GOOD_FOR_STREAMS) if self.is_stream else _GOOD_FOR
+        return ", ".join(operations[self.kind, permission] for permission in useful)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,6 @@ def _generate_permitted_objects(index: PermissionIndex, row: PermissionRow) -> I
             for name in (*names.find_matches(expression, engine), *built_in):
                 granted.setdefault(name, []).append(permission)
         for name in sorted(granted, key=natural_sort_key):
-            entry = PermittedObject(kind, name, tuple(granted[name]))
+            entry = PermittedObject(kind, name, tuple(granted[name]), (row.vhost, name) in index.access.streams)
             if entry.allowed_operations:
                 yield entry

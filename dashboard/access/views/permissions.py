@@ -12,7 +12,7 @@ from django.views.decorators.http import require_safe
 from brokers.core import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.access.forms.checks import AccessCheckForm
-from dashboard.access.queries.csv_export import Table, build_permissions_table, generate_access_csv
+from dashboard.access.queries.csv_export import Table, build_answer_table, build_permissions_table, generate_access_csv
 from dashboard.access.queries.edits.history import count_changes_made_outside_warren
 from dashboard.access.queries.findings import filter_findings_by_vhost, split_open_and_accepted_findings
 from dashboard.access.queries.findings_cache import wait_for_all_findings
@@ -42,7 +42,10 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if isinstance(access, HttpResponse):
         return access
     params, index = request.GET.dict(), access.index
-    if params.get("format") == "csv":
+    answer = run_permission_check(access, params)
+    if params.get("format") == "csv" and answer and answer.question:
+        return build_csv_download(access, build_answer_table(answer, answer.question), "check")
+    if params.get("format") == "csv" and answer is None:
         vhost, searches = params.get("vhost", ""), {name: params.get(f"find_{name}", "") for name in ("user", "vhost")}
         clients = (
             client
@@ -55,9 +58,7 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return build_csv_download(access, table, "permissions")
     target = request.headers.get("HX-Target", "")
     if target == "access-answer":
-        return render(
-            request, "access/answer.html", {"broker": access.broker, "answer": run_permission_check(access, params)}
-        )
+        return render(request, "access/answer.html", {"broker": access.broker, "answer": answer})
     findings = get_security_findings_if_ready(access, params.get("vhost", ""))
     context = build_tab_context(request, access, findings)
     context["matrix"] = build_permission_matrix(index, params, broker_id, findings or ())
@@ -66,7 +67,7 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     context |= {
         "form": AccessCheckForm(broker_id, params),
         "gaps": access.describe_unlisted_users(params.get("vhost", "")),
-        "answer": run_permission_check(access, params),
+        "answer": answer,
         "outside": count_changes_made_outside_warren(access.broker, clock.now()) if index.has_all_vhosts else None,
     }
     return render(request, "access/page.html", context)

@@ -7,6 +7,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers.core import clock
+from brokers.rabbitmq.permissions.question import resolve_exchange_label
 from dashboard.access.queries.csv_export import build_object_access_table
 from dashboard.access.queries.existence import check_whether_object_exists
 from dashboard.access.queries.queue_or_exchange import compute_user_access_to_object, compute_warren_access_to_object
@@ -25,7 +26,7 @@ def queue_or_exchange_access_page(request: HttpRequest, broker_id: int) -> HttpR
         return access
     vhost = get_vhost_or_404(request, access, "vhost")
     kind = "exchange" if "exchange" in request.GET else "queue"
-    name = request.GET.get(kind, "")
+    name = resolve_exchange_label(request.GET[kind]) if kind == "exchange" else request.GET.get(kind, "")
     users = compute_user_access_to_object(access.index, access.live, vhost, kind, name)
     warren = compute_warren_access_to_object(access, vhost, kind, name)
     gaps = f"{users.gaps} {access.backend_note}".strip()
@@ -33,6 +34,7 @@ def queue_or_exchange_access_page(request: HttpRequest, broker_id: int) -> HttpR
         return build_csv_download(access, build_object_access_table(vhost, kind, name, users, warren, gaps), kind)
     context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
     context |= {"warren": warren, "gaps": gaps}
+    context["is_stream"] = kind == "queue" and (vhost, name) in access.index.access.streams
     context["revoked"] = access.live.list_revoked_clients(vhost, name if kind == "queue" else "")
     context["there"] = check_whether_object_exists(access, vhost, kind, name)
     if kind == "queue" and (queue := find_queue(get_request_rights(request), broker_id, vhost, name, clock.now_ms())):

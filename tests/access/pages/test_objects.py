@@ -70,7 +70,7 @@ def test_queue_page_lists_allowed_operations_per_user(operator: Client, shop: Br
     found = rows(page(operator, shop, "/object", vhost="shop", queue="old-orders", format="csv"))
     assert found.pop()["type"] == "note"
     may = {one["user"]: (one["read_and_purge"], one["publish"], one["declare_and_delete"]) for one in found}
-    assert may == {"deploy": ("yes", "yes", "yes"), "shipping": ("yes", "no", "no")}
+    assert may == {"deploy": ("yes", "yes", "yes"), "shipping": ("yes", "no", "no"), "guest": ("can_grant",) * 3}
     said = words(page(operator, shop, "/object", vhost="shop", queue="orders.new"))
     assert "This queue does not exist yet." in said
 
