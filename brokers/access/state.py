@@ -40,11 +40,6 @@ class _ListedVhost(VhostWithMetadata, frozen=True):
     name: str = ""
 
 
-class _UserWithHash(msgspec.Struct, frozen=True):
-    name: str
-    password_hash: str | None = None
-
-
 @dataclass(frozen=True, slots=True)
 class AccessState:
     """A broker's current access settings. `acting` is the name of Warren's management user."""
@@ -132,12 +127,8 @@ def fetch_record(client: Client, key: Key) -> Value | None:
 
 def fetch_password_hashes(broker: Broker, names: Collection[str]) -> dict[str, str | None]:
     """Fetch the hashes of those users that exist, to notice a new password. Never store them. Raises BrokerError."""
-    api = get_management_api(broker)
-    if len(names) > 1:
-        users = _fetch_resource(api, ["users"], tuple[_UserWithHash, ...])
-    else:
-        users = tuple(user for name in names for user in _fetch_resource_as_tuple(api, ["users", name], _UserWithHash))
-    return {user.name: user.password_hash for user in users if user.name in names}
+    users = _fetch_resource(get_management_api(broker), ["users"], tuple[dict[str, Any], ...]) if names else ()
+    return {user["name"]: user.get("password_hash") for user in users if user.get("name") in names}
 
 
 def get_management_api(broker: Broker) -> Management:

@@ -71,10 +71,7 @@ def is_permission_revoked(before: Value, after: Value, permission: str, name: st
 def _describe_lost_access(usage: Usage, before: Value, after: Value | None, engine: Engine) -> Iterator[str]:
     if after is None:
         if usage.uses or usage.clients:
-            text = f"{usage.user!r} used vhost {usage.vhost!r} in the last {_DAYS} days and loses access to it."
-            if client := max(usage.clients, key=lambda client: client.last_ms, default=None):
-                text += f" Last seen: {client.name or 'unnamed'!r}, at {formats.format_full_time(client.last_ms)}."
-            yield text
+            yield f"{usage.user!r} used vhost {usage.vhost!r} in the last {_DAYS} days and loses access to it."
         return
     for permission in before:
         names = {use.name for use in usage.get_operations_requiring_permission(permission)}

@@ -1,11 +1,9 @@
 """API endpoints that check what RabbitMQ users are allowed to do, and list problems with their permissions."""
 
-from html import unescape
 from threading import TIMEOUT_MAX
 from typing import Any, Literal, cast
 
 from django.http import HttpRequest
-from django.utils.html import strip_tags
 from ninja import Query, Router, Schema
 from pydantic import Field
 
@@ -13,6 +11,7 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
 from dashboard.access.queries.findings import filter_findings, split_open_and_accepted_findings
 from dashboard.access.queries.findings_cache import wait_for_all_findings
+from dashboard.access.queries.markup import strip_markup
 from dashboard.access.queries.permission_check import decide_access_with_external_auth, run_permission_check
 from dashboard.access.queries.visible_permissions import (
     PermissionsUnavailableError,
@@ -188,7 +187,7 @@ def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -
             token=None,
             certain=one.sure,
             live=one.is_live,
-            why=unescape(strip_tags(one.why)),
+            why=strip_markup(one.why),
         )
         for one in result.people or ()
     ]

@@ -2,14 +2,12 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from html import unescape
 from itertools import islice
 from typing import Final
 from urllib.parse import urlencode
 
 import msgspec
 from django.urls import reverse
-from django.utils.html import strip_tags
 from django.utils.safestring import SafeString
 
 from brokers.access.analysis.index import natural_sort_key
@@ -22,7 +20,7 @@ from dashboard.access.queries.allowed_users import (
     list_admins_who_can_self_grant,
     list_allowed_users,
 )
-from dashboard.access.queries.markup import join_html, render_quoted_text_as_code
+from dashboard.access.queries.markup import join_html, render_quoted_text_as_code, strip_markup
 from dashboard.access.queries.through_warren import KIND_LABELS, MEMBERS_HIDDEN, check_access_through_warren
 from dashboard.access.queries.user_or_vhost import build_user_permission_table
 from dashboard.access.queries.visible_permissions import (
@@ -192,9 +190,7 @@ def generate_csv_rows(answer: AllBrokersAccessResult) -> Iterator[Sequence[str]]
     yield ("read_at", "broker", "rabbitmq", "vhost", "user", "tags", *headings)
     for line in answer.lines:
         row = line.row
-        rights = (
-            (row.configure, row.write, row.read) if row else (line.result_label, unescape(strip_tags(line.why or "")))
-        )
+        rights = (row.configure, row.write, row.read) if row else (line.result_label, strip_markup(line.why or ""))
         kind = () if of_everything else (line.kind,)
         where = (line.vhost, line.user.name, " ".join(line.user.tag_list))
         yield (*origins[line.broker.pk], *map(escape_spreadsheet_formula, (*where, *rights)), *kind)

@@ -4,17 +4,15 @@ Each row includes the broker, its RabbitMQ version and the time at which the per
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from html import unescape
+from operator import attrgetter
 from typing import Final
-
-from django.utils.html import strip_tags
 
 from brokers.access.live import LiveClient
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
 from brokers.rabbitmq.permissions.question import Question
 from dashboard.access.queries.findings import WHY
-from dashboard.access.queries.markup import unescape_quoted_text
+from dashboard.access.queries.markup import strip_markup, unescape_quoted_text
 from dashboard.access.queries.permission_check import CheckOutcome, PermissionCheckResult, get_form_values
 from dashboard.access.queries.queue_or_exchange import WARREN_ACTIONS, ObjectAccess, OperationAccess
 from dashboard.access.queries.through_warren import AllowedPrincipal, WarrenAccess
@@ -110,22 +108,18 @@ def build_answer_table(answer: PermissionCheckResult, question: Question) -> Tab
     """Return the result of a permission check. Each row repeats the question."""
     rows: list[Sequence[str]] = []
     if answer.verdict is not None:
-        why = " ".join(_to_text(reason.detail) for reason in answer.steps)
+        why = " ".join(strip_markup(reason.detail) for reason in answer.steps)
         mark = "open" if answer.live or answer.unchecked else _MARKS.get(answer.verdict, answer.verdict.value)
-        rows.append((question.user, mark, f"{why} {_to_text(answer.live or '')}".strip(), "rabbitmq_user"))
+        rows.append((question.user, mark, f"{why} {strip_markup(answer.live or '')}".strip(), "rabbitmq_user"))
     people = answer.people or ()
-    rows += [(one.user.name, "yes" if one.sure else "open", _to_text(one.why), "rabbitmq_user") for one in people]
+    rows += [(one.user.name, "yes" if one.sure else "open", strip_markup(one.why), "rabbitmq_user") for one in people]
     rows += [(one.name, *_CAN_GRANT, "rabbitmq_user") for one in answer.administrators]
     warren = answer.warren or WarrenAccess((), "")
     rows += [(one.name, "yes" if one.is_certain else "open", one.why, one.kind) for one in warren.principals or ()]
-    absent = f"There is no {_to_text(answer.absent)} yet." if answer.absent else ""
+    absent = f"There is no {strip_markup(answer.absent)} yet." if answer.absent else ""
     rows += [("", "", note, "note") for note in (absent, answer.unchecked, warren.note, answer.note) if note]
     asked = {"vhost": question.vhost, "operation": question.operation, **get_form_values(question)}
     return (*asked, "user", "may", "why", "type"), ((*asked.values(), *row) for row in rows)
-
-
-def _to_text(html: str) -> str:
-    return unescape(strip_tags(html))
 
 
 def build_permitted_objects_table(objects: PermittedObjects) -> Table:
@@ -147,13 +141,6 @@ def build_permitted_objects_table(objects: PermittedObjects) -> Table:
 def build_findings_table(findings: Iterable[AccessFinding]) -> Table:
     """Return a table of security findings with their explanations and suggested regexes."""
     fields = ("code", "user", "vhost", "permission", "expression", "fix")
-    rows = (
-        (
-            finding.severity.value,
-            *(getattr(finding, name) for name in fields),
-            unescape_quoted_text(finding.says),
-            WHY.get(finding.code, ""),
-        )
-        for finding in findings
-    )
+    get_fields = attrgetter("severity.value", *fields)
+    rows = ((*get_fields(one), unescape_quoted_text(one.says), WHY.get(one.code, "")) for one in findings)
     return ("severity", *fields, "finding", "why"), rows

@@ -3,9 +3,10 @@
 import ast
 import re
 from collections.abc import Iterable
+from html import unescape
 from typing import Final
 
-from django.utils.html import format_html, format_html_join
+from django.utils.html import format_html, format_html_join, strip_tags
 from django.utils.safestring import SafeString
 
 from brokers.core.text import formats
@@ -20,6 +21,10 @@ def render_quoted_text_as_code(detail: str) -> SafeString:
     """Render a sentence as HTML, turning each quoted name or regex into a `<code>` element."""
     parts = enumerate(_QUOTED.split(detail))
     return join_html(render_code(_unquote_literal(part)) if number % 2 else part for number, part in parts)
+
+
+def strip_markup(html: str) -> str:
+    return unescape(strip_tags(html))
 
 
 def unescape_quoted_text(detail: str) -> str:

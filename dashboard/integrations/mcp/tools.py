@@ -7,12 +7,10 @@ messages is marked as untrusted in the output.
 import datetime as dt
 import json
 from collections.abc import Callable, Sequence
-from html import unescape
 from typing import Any, Final
 
 from django.urls import reverse
 from django.utils import timezone
-from django.utils.html import strip_tags
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_url
@@ -31,6 +29,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Problem
 from brokers.registry.models import Broker
 from dashboard.access.queries.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
+from dashboard.access.queries.markup import strip_markup
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
@@ -292,7 +291,7 @@ def who_may(operation: str, name: str, user: str = "") -> str:
         raise ToolCallError(answer.problem)
     lines = [f"Found in {answer.objects} {pluralize('vhost', answer.objects)}."]
     for line in answer.lines[:_MOST]:
-        why = unescape(strip_tags(line.why or ""))
+        why = strip_markup(line.why or "")
         who = f"{line.kind_label} {line.user.name}".lstrip()
         lines.append(f"- {who}, {line.vhost} on {line.broker.name}: {line.result_label}. {why}")
     if len(answer.lines) > _MOST:

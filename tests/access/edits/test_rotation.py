@@ -62,7 +62,6 @@ def test_form_copies_a_user_and_undo_removes_the_copy(place: BrokerSandbox) -> N
     assert fetch_user(place, new) == fetch_user(place, ana.user) == original
     assert place.can_sign_in(new, passwords[new], ana.vhost)
     assert place.can_sign_in(ana.user, "first", ana.vhost)
-    assert f"{access}/user?name={ana.user}" in Dialog(browser, f"{access}/plans/{plan.pk}").html
     apply(create_undo_plan(plan, "ana"))
     assert (fetch_user(place, new), fetch_user(place, ana.user)) == ({}, original)
 

@@ -14,8 +14,11 @@ from brokers.access.usage.operations import UsageSource
 from brokers.access.usage.settings import disable_listener, enable_listener
 from brokers.core.clock import now_ms
 from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.models import Role
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from tests.access.usage.conftest import add_user, connect_as
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.traffic.lag_run import read_definitions, run_poll_now
 from tests.support.waiting import wait_until
@@ -103,6 +106,22 @@ def test_listener_records_broker_events(event_broker, vhost, shop):
     }
     assert who["Exchange orders declared"] == f"{user} (on the broker)"
     assert set(AccessChange.objects.filter(user=user).values_list("author", flat=True)) == {event_broker.username}
+
+
+def test_history_names_the_member_instead_of_warrens_user(event_broker, vhost, shop):
+    api = make_api_client(make_user("ana", Role.ADMINISTRATOR))
+    user = add_user(event_broker, vhost, "app")
+    history.record_access_changes(shop, fetch_records(shop))
+    with listen_in_background(shop):
+        wait_for_listener(shop)
+        values = {"user": user, "vhost": vhost, "configure": "", "write": "", "read": "^a$"}
+        assert api.status(f"/brokers/{shop.pk}/operations/permission.set", "POST", values) == 200
+        other = add_user(event_broker, vhost, "other")
+        history.record_access_changes(shop, fetch_records(shop))
+        outside = AccessChange.objects.filter(user=other, author=event_broker.username, by_whom="")
+        wait_until(lambda: outside.count() == 2, 60, "the authors of the outside changes")
+
+    assert list(AccessChange.objects.filter(user=user).values_list("by_whom", "author")) == [("ana", "")]
 
 
 def test_listener_reports_lost_events(event_broker, vhost, shop, monkeypatch):

@@ -11,7 +11,7 @@ from brokers.access.history import get_record_key
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.drafts import PlanPreview
 from brokers.access.plans.plan_runner import get_plan_state
-from brokers.access.plans.plan_storage import load_plan_edits, load_plan_preview, load_planned_change
+from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
 from brokers.access.records import Key, RecordKind
 from brokers.core.severity import Severity
 from brokers.core.units.plurals import format_count_with_noun
@@ -81,12 +81,6 @@ class PlanPage:
         names = [step.user for step in done if step.kind == RecordKind.USER and step.before is None]
         permitted = {step.user for step in done if step.kind == RecordKind.PERMISSIONS}
         return next((name for name in names if name not in permitted and not self.is_undone), "")
-
-    @property
-    def copied_user(self) -> str:
-        """The name of the user that an applied plan copied, or ""."""
-        copies = (edit for edit in load_plan_edits(self.plan) if edit.new_user and self.can_be_undone)
-        return next((edit.user or "" for edit in copies), "")
 
     @property
     def warnings(self) -> list[tuple[Severity, SafeString]]:
