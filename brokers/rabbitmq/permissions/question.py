@@ -76,8 +76,8 @@ def parse_access_question(fields: object) -> Question:
     missing = [name for name in OPERATIONS[question.operation] if name not in fields]
     if missing:
         raise QuestionError(f"{question.operation} needs {' and '.join(missing)}.")
-    names = {name: resolve_exchange_label(getattr(question, name)) for name in ("exchange", "source", "destination")}
-    return msgspec.structs.replace(question, **names)
+    fixed = {name: resolve_exchange_label(getattr(question, name)) for name in ("exchange", "source", "destination")}
+    return msgspec.structs.replace(question, **fixed)
 
 
 def resolve_exchange_label(name: str) -> str:
