@@ -6,7 +6,6 @@ from contextlib import suppress
 from tempfile import TemporaryDirectory
 from typing import NoReturn
 
-from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, load_command_class
 
@@ -48,6 +47,8 @@ def main() -> None:
 
 def _run_locally(arguments: list[str]) -> None:
     if arguments[0] == "make_key" or is_offline_check(arguments):
+        from cryptography.fernet import Fernet  # noqa: PLC0415 - a remote command starts faster without it
+
         # These commands must work with a broken key list, and must not create a key file.
         env.override_variable("WARREN_SECRET_KEYS", Fernet.generate_key().decode())
     try:
