@@ -91,7 +91,7 @@ def save_mapping(mapping: GroupMapping) -> str | None:
         rows = rows.filter(Q(team=None) | Q(team=mapping.team))
     replaced = ", ".join(map(describe_mapping, rows))
     existing = rows.filter(team=mapping.team).first()
-    rows.exclude(pk=existing.pk if existing else None).delete()
+    rows.exclude(pk=existing.pk if existing else 0).delete()
     mapping.pk = existing.pk if existing else None
     mapping.save()
     return replaced or None

@@ -19,7 +19,7 @@ def can_end_silence(rights: Rights, silence: Silence) -> bool:
     if silence.origin == Origin.RISK:
         return rights.has_role(Role.ADMINISTRATOR, silence.broker_id)
     place = silence.broker_id, silence.vhost or None
-    may_operate = all(rights.has_role(Role.OPERATOR, *place, queue) for queue in silence.queues or [None])
+    may_operate = all(rights.has_role(Role.OPERATOR, *place, queue) for queue in silence.queues or [""])
     return may_operate and silence.origin != Origin.TEAM
 
 
