@@ -8,7 +8,7 @@ from brokers.teams.models import Team
 from brokers.teams.storage import delete_team, update_queue_profile
 from dashboard.accounts import members, tokens
 from dashboard.accounts.audit import ActionSource, Actor
-from dashboard.accounts.models import Permission, Role
+from dashboard.accounts.models import Permission, Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.accounts.sso.models import GroupMapping, Identity
 from dashboard.messages.actions.tap import TapRequest, TapSession
@@ -107,7 +107,8 @@ def test_every_interface_grants_the_same(prod, payments):
     assert api.call("POST", f"/members/{by_api.pk}/grants", grant).json()["team_id"] == payments.pk
     call_command("user", "grant", by_command.username, "--role=operator", "--may=look", "--team=payments")
     assert api.status("/sso/mappings", "POST", {"group": "pay", **grant}) == 200
-    for user in (by_page, by_api, by_command, by_group):
+    added = api.call("POST", "/members", {"username": "robot", "kind": "service", "grant": grant}).json()
+    for user in (by_page, by_api, by_command, by_group, User.objects.get(pk=added["id"])):
         user.refresh_from_db()
         assert list_readable(user, prod) == PAYMENTS
     page = Page.open(signed_in(administrator), f"/settings/members/{by_group.pk}")

@@ -47,13 +47,9 @@ def add_member(request: HttpRequest, response: HttpResponse, body: shapes.NewMem
         username = members.clean_username(body.username)
     except ValidationError as error:
         raise ProblemError(409 if error.code == "taken" else 422, errors={"username": error.messages[0]}) from error
-    role, broker, pattern, permissions = (
-        body.grant.parse_grant(body.grant.role) if body.grant else (None, None, "", frozenset())
-    )
+    grant = body.grant.parse_grant(body.grant.role) if body.grant else (None, None, "", frozenset(), None)
     credential = acting.Credential.SERVICE if body.kind == "service" else acting.Credential.INVITATION
-    user, secret = acting.add_member(
-        get_api_actor(request), username, role, broker, pattern, permissions, credential=credential
-    )
+    user, secret = acting.add_member(get_api_actor(request), username, *grant, credential=credential)
     response.headers["Location"] = f"{API_ROOT}/members/{user.pk}"
     url = invitations.build_invitation_url(request, secret) if secret else None
     return Status(HTTPStatus.CREATED, serialize_member(_get_member_or_404(request, user.pk)) | {"invitation_url": url})
