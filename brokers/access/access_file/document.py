@@ -104,8 +104,9 @@ class _Dumper(yaml.SafeDumper):
     """Puts text with invisible characters in double quotes, the only style that has escapes."""
 
     def choose_scalar_style(self) -> Any:
+        event: Any = self.event
         style = super().choose_scalar_style()
-        return style if self.event.value.isprintable() else '"'
+        return style if event.value.isprintable() else '"'
 
 
 def read_access_file(data: bytes) -> AccessFile:
