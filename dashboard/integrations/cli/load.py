@@ -37,7 +37,7 @@ def run(client: Client, options: Namespace) -> int:
 
 def _read_settings(options: Namespace) -> LoadTestSettings:
     queue_type = "quorum" if options.quorum_queue else "classic"
-    values = vars(options) | {"persistent": bool(options.flag), "queue_type": queue_type}
+    values: Json = vars(options) | {"persistent": bool(options.flag), "queue_type": queue_type}
     settings = LoadTestSettings(**{field.name: values[field.name] for field in fields(LoadTestSettings)})
     if errors := settings.get_validation_errors():
         raise CliError(" ".join(errors.values()))
