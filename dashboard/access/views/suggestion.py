@@ -50,7 +50,7 @@ def show_permission_suggestion(request: HttpRequest, broker_id: int) -> HttpResp
     }
     if rights.has_role(Role.ADMINISTRATOR, broker_id):
         suggestion, target = snapshot.suggestion, {"user": user, "vhost": vhost}
-        edit = {"operation": "set_permissions", **target, **snapshot.permissions, **suggestion.patterns}
+        edit = {"operation": "set_permissions", **target, **suggestion.patterns}
         if suggestion.action != "keep":
             context["edit_query"] = urlencode(
                 edit if suggestion.patterns else {"operation": "clear_permissions", **target}
