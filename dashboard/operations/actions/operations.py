@@ -159,7 +159,7 @@ def audit_operation(
 
     `objects` has the names of a bulk operation. A BrokerError in the block is re-raised as ActionRefusedError.
     """
-    queues = objects or [values.get("name")] if operation.kind == "queue" else ()
+    queues = objects or [values.get("name", "")] if operation.kind == "queue" else ()
     with (
         failures.convert_broker_errors(actor.rights, broker),
         act(
