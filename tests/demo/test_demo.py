@@ -185,7 +185,9 @@ def test_demo_dead_letters_can_be_replayed(demo: DashboardServer, folder: Path) 
         120,
         "payouts have failed",
     )
-    printed = demo.manage("replay", BROKER, "shop", "payments.payout.dlq", "--doesnt-retry", "payments.payout")
+    # The longer the demo runs, the more of these have a currency that fails every time.
+    options = "--doesnt-retry", "payments.payout", "--no-pause-on-failures"
+    printed = demo.manage("replay", BROKER, "shop", "payments.payout.dlq", *options)
     counts = json.loads(printed.strip().splitlines()[-1])
     assert counts["sent"] > 10, printed
     assert counts["in_doubt"] == counts["unroutable"] == counts["held"] == 0, printed
@@ -226,6 +228,8 @@ def test_bad_deploy_is_one_row_whose_page_shows_the_cause_without_scrolling(demo
     expect(rows).to_have_count(1)
     rows.locator(".what__t").click()
     summary = page.get_by_role("region", name="Summary")
+    # The pointer could rest on a time, whose tooltip is outside all landmarks.
+    page.mouse.move(0, 0)
     for width, height in ((1440, 900), (360, 740)):
         page.set_viewport_size({"width": width, "height": height})
         for text in ("SocketTimeoutException", "Deploy: capture-worker 2.15.0"):
