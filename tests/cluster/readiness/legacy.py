@@ -45,7 +45,8 @@ def connect_client(broker: TestBroker, vhost: str, name: str) -> pika.BlockingCo
     parameters = pika.URLParameters(broker.amqp)
     parameters.virtual_host, parameters.client_properties = vhost, {"connection_name": name}
     if name == "small-frame":
-        parameters.frame_max = 4096
+        # pika’s setter refuses what older clients ask for.
+        parameters._frame_max = 4096
     connection = pika.BlockingConnection(parameters)
     try:
         channel = connection.channel()

@@ -1,5 +1,7 @@
 """The changes to quorum queues that the check predicts for a real RabbitMQ 4.2 happen on a real 4.3."""
 
+from contextlib import suppress
+
 import pika
 import pytest
 
@@ -64,7 +66,8 @@ def observe(broker: TestBroker, vhost: str) -> tuple[set[str], list[int | None],
         channel.basic_publish("", "timeout", b"")
         channel.basic_consume("timeout", lambda *_: None)
         # Before 4.3, a channel checks for timeouts once a minute.
-        wait_until(lambda: connection.process_data_events(0.2) or canceled or channel.is_closed, 150, "the timeout")
+        with suppress(pika.exceptions.ChannelClosedByBroker):
+            wait_until(lambda: connection.process_data_events(0.2) or canceled or channel.is_closed, 150, "the timeout")
         return limited, order, "channel closed" if channel.is_closed else "consumer canceled"
 
 
