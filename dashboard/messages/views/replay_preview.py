@@ -85,13 +85,15 @@ def build_retry_field(rights: Rights, broker: Broker, question: RetryQuestion, f
     field = f"retries.{question.queue.encode().hex()}"
     rows = question.needed_permissions if rights.has_role(Role.ADMINISTRATOR, broker.pk) else ()
     edit_url = reverse("pages:access_edit", args=[broker.pk])
+    # The form loads the other patterns from the broker.
+    edits = [{"user": row.user, "vhost": row.vhost, "write": row.write} for row in rows]
     return RetryField(
         question.queue,
         field,
         form.retry_answers.get(question.queue, question.saved_answer),
         is_prominent=question.is_held or question.is_unanswered or f"prominent.{field}" in form.data,
         is_held=question.is_held,
-        permission_links=[(row.user, f"{edit_url}?{urlencode(msgspec.structs.asdict(row))}") for row in rows],
+        permission_links=[(edit["user"], f"{edit_url}?{urlencode(edit)}") for edit in edits],
     )
 
 
