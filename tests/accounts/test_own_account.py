@@ -159,5 +159,5 @@ def test_query_count_does_not_grow_with_tokens(
         client.get("/account/tokens")
 
 
-# Session, user, tokens, grants, broker choices; for the layout: roles, brokers, favorites and the cache check.
-OWN_TOKENS = 9
+# Session, user, tokens, grants, broker and team choices; for the layout: roles, brokers, favorites and the cache check.
+OWN_TOKENS = 10

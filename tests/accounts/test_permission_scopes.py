@@ -42,7 +42,9 @@ def test_offered_operations_are_exactly_the_permitted_ones():
         (Scope(Role.VIEWER, shop.pk, "a", PURGE), []),
     ):
         actor = build_actor(scope)
-        assert [one.name for one in list_allowed_operations(actor.rights, shop.pk, "a", NAMES)] == allowed, scope
+        assert [one.name for one in list_allowed_operations(actor.rights, shop.pk, "a", "orders", NAMES)] == allowed, (
+            scope
+        )
         for name in NAMES:
             with nullcontext() if name in allowed else pytest.raises(RefusedError):
                 require_permission(actor, shop, name, OPERATIONS[name], values)
@@ -57,7 +59,7 @@ def test_offered_operations_are_exactly_the_permitted_ones():
 def test_grant_on_every_vhost_does_not_cover_the_whole_broker():
     shop = make_broker()
     actor = build_actor(Scope(Role.ADMINISTRATOR, shop.pk, "*"))
-    assert list_allowed_operations(actor.rights, shop.pk, "", NAMES) == ()
+    assert list_allowed_operations(actor.rights, shop.pk, "", "orders", NAMES) == ()
     assert not can_run_operation(actor.rights, OPERATIONS["connection.close"], shop.pk)
     with pytest.raises(RefusedError):
         require_permission(actor, shop, "connection.close", OPERATIONS["connection.close"], {"name": "worker"})
@@ -71,10 +73,10 @@ def test_grant_on_every_vhost_does_not_cover_the_whole_broker():
     )
 
 
-def test_vhost_filter_ignores_other_brokers_and_grants_without_the_permission():
+def test_permission_check_ignores_other_brokers_and_grants_without_the_permission():
     scopes = Scope(Role.OPERATOR, 1, "a", PURGE), Scope(Role.OPERATOR, 1, "b"), Scope(Role.OPERATOR, 2, "c", PURGE)
-    can_purge = build_actor(*scopes).rights.build_vhost_predicate_for_permission(1, Permission.PURGE)
-    assert list(filter(can_purge, "abc")) == ["a"]
+    rights = build_actor(*scopes).rights
+    assert [vhost for vhost in "abc" if rights.has_permission(Permission.PURGE, 1, vhost)] == ["a"]
 
 
 def test_token_limited_to_a_broker_and_role_gets_nothing_more():

@@ -95,9 +95,7 @@ def test_operators_have_only_their_enabled_permissions() -> None:
     # A permission applies only within the scope of its own grant.
     assert not some.has_permission(Permission.PEEK, 3, "shop")
     assert not some.has_permission(Permission.PEEK, 3)
-    assert [
-        vhost for vhost in ("shop", "tenant-a") if some.build_vhost_predicate_for_permission(3, Permission.PEEK)(vhost)
-    ] == ["tenant-a"]
+    assert [vhost for vhost in ("shop", "tenant-a") if some.has_permission(Permission.PEEK, 3, vhost)] == ["tenant-a"]
 
 
 def test_administrators_have_every_permission_and_viewers_none() -> None:
@@ -155,9 +153,6 @@ def test_broader_roles_and_scopes_imply_narrower_ones(
     )
     assert some.has_permission(permission, broker, vhost) <= some.has_role(Role.OPERATOR, broker, vhost)
     assert some.has_permission(permission, broker, vhost) >= some.has_role(Role.ADMINISTRATOR, broker, vhost)
-    assert some.build_vhost_predicate_for_permission(broker, permission)(vhost) is some.has_permission(
-        permission, broker, vhost
-    )
     # A wider scope implies a narrower one, a higher role a lower one.
     assert some.has_role(role) <= some.has_role(role, broker) <= some.has_role(role, broker, vhost)
     assert all(

@@ -1,6 +1,7 @@
 """Resuming and undoing a plan for 100 vhosts after the broker is killed partway through."""
 
 import time
+from dataclasses import replace
 
 import pytest
 
@@ -12,7 +13,7 @@ from brokers.jobs.models import JobState
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.worker import Worker
 from dashboard.access.actions import plans as acting
-from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.audit import ActionSource, get_command_line_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.common.confirmations.contract import NO_CONSENT
 from tests.access.edits.conftest import describe_plan
@@ -21,6 +22,8 @@ from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.waiting import wait_until
 
+# A command would apply a long plan without a job.
+ACTOR = replace(get_command_line_actor(), via=ActionSource.API)
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(600)]
 VHOSTS = 100
 NEW = {"configure": "", "write": "^app-", "read": "^app-"}
@@ -57,7 +60,7 @@ def test_plan_can_be_resumed_after_a_broker_crash(
     monkeypatch.setattr(RunningJob, "raise_if_stop_requested", slowly)
     # The broker restarts in time, so the job resumes by itself.
     monkeypatch.setattr(jobs, "PATIENCE_S", 500.0)
-    acting.apply_plan(get_command_line_actor(), plan, NO_CONSENT)
+    acting.apply_plan(ACTOR, plan, NO_CONSENT)
     wait_until(lambda: done() >= 20, 240, "20 steps are applied")
     own_broker.kill()
     assert 20 <= done() < VHOSTS
@@ -71,7 +74,7 @@ def test_plan_can_be_resumed_after_a_broker_crash(
     # The broker stays down, so the plan stops, reports its progress, and is resumed later.
     monkeypatch.setattr(jobs, "PATIENCE_S", 1.0)
     undo = acting.create_undo_plan(get_command_line_actor(), plan)
-    acting.apply_plan(get_command_line_actor(), undo, NO_CONSENT)
+    acting.apply_plan(ACTOR, undo, NO_CONSENT)
     wait_until(lambda: undo.steps.filter(outcome=StepOutcome.DONE).count() >= 20, 240, "20 steps are undone")
     own_broker.kill()
     wait_until(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, 240, describe_plan(undo))
@@ -81,7 +84,7 @@ def test_plan_can_be_resumed_after_a_broker_crash(
     assert f"{made} of {VHOSTS} changes applied" in undo.detail
     own_broker.start()
     assert VHOSTS - len(rows(real)) in {made, made + 1}
-    acting.apply_plan(get_command_line_actor(), undo, NO_CONSENT)
+    acting.apply_plan(ACTOR, undo, NO_CONSENT)
     wait_until(lambda: not Plan.objects.get(pk=undo.pk).job.is_live, 240, describe_plan(undo))
     undo.refresh_from_db()
     assert undo.state == PlanState.APPLIED, describe_plan(undo)

@@ -1,9 +1,11 @@
 """A long plan runs as a job, which recounts each vhost's messages right before deleting the vhost."""
 
+from dataclasses import replace
+
 import pytest
 
 from dashboard.access.actions import plans as access
-from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.audit import ActionSource, get_command_line_actor
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
 from tests.support.messages.dead_letters import run_job_inline
 
@@ -12,7 +14,7 @@ pytestmark = pytest.mark.django_db(transaction=True)
 
 def test_vhost_is_not_deleted_if_messages_arrive_after_confirmation(any_place, monkeypatch):
     monkeypatch.setattr(access, "AT_ONCE", 0)
-    actor, vhost = get_command_line_actor(), any_place.vhost("shop")
+    actor, vhost = replace(get_command_line_actor(), via=ActionSource.API), any_place.vhost("shop")
     plan = any_place.plan({"operation": "delete_vhost", "vhost": vhost})
     access.apply_plan(actor, plan, Consent(issue_confirmation_token(actor, access.preview_message_loss(actor, plan))))
     with any_place.real.connect(vhost) as connection:
