@@ -41,7 +41,7 @@ def compare_access(file: AccessFile, broker: AccessFile, own_users: Set[str], *,
     for key, before, wanted in diff_records(current, file.records):
         after = wanted
         if not prune or key.user in own_users:
-            after = _keep_extras(key, before, wanted)
+            after = _keep_extras(key, before, wanted, own_users)
         if after != wanted and key.user not in own_users:
             difference.skipped.append((Change(key, after, wanted), _EXTRA))
         change = Change(key, before, after)
@@ -65,9 +65,12 @@ def _get_owner(key: Key) -> Key:
     return Key(RecordKind.VHOST, vhost=key.vhost) if key.vhost else Key(RecordKind.USER, key.user)
 
 
-def _keep_extras(key: Key, before: Value | None, wanted: Value | None) -> Value | None:
+def _keep_extras(key: Key, before: Value | None, wanted: Value | None, own_users: Set[str]) -> Value | None:
     if wanted is None:
         return before
+    # Warren's own tags stay too, but the reason is reported.
+    if before and key.kind is RecordKind.USER and key.user not in own_users:
+        return {"tags": sorted({*before["tags"], *wanted["tags"]})}
     return {**(before or {}), **wanted} if key.kind in _LIMITS else wanted
 
 

@@ -74,6 +74,12 @@ def test_warren_never_loses_access(file, broker):
             assert all(not old or after[key][name] in {old, ".*"} for name, old in value.items())
 
 
+def test_omitted_tags_stay_without_pruning():
+    file, broker = (read_access_file(b"users: {watch: {%b}}" % tags) for tags in (b"", b"tags: [monitoring]"))
+    assert compare_access(file, broker, set(), prune=False).changes == []
+    assert len(compare_access(file, broker, set(), prune=True).changes) == 1
+
+
 def test_a_file_can_widen_but_not_restrict_warrens_access():
     broker = read_access_file(b"users: {warren: {tags: [monitoring]}}\nvhosts: {shop: {}}")
     file = read_access_file(b"""
