@@ -91,6 +91,11 @@ class Owners:
         """Return the team that owns a queue."""
         return self._find_owning_team(broker, vhost, name)[0]
 
+    def get_team_with_access(self, broker: Broker, vhost: str, name: str) -> Team | None:
+        """Unlike `get_team`, prefer any pattern to the source queues. A shared queue outlives one of its sources."""
+        team, _ = self._find_team_by_assignment_or_pattern(broker, vhost, name)
+        return team or self.get_team(broker, vhost, name)
+
     def get_team_ignoring_manual_assignment(self, broker: Broker, vhost: str, name: str) -> Team | None:
         """Return the team that would own a queue if it had not been assigned manually."""
         profiles = {key: one for key, one in self._stored.profiles.items() if key != (broker.pk, vhost, name)}
@@ -190,7 +195,7 @@ _current: BrokerCache[tuple[object, Owners]] = BrokerCache()
 
 
 def find_team_id(broker_id: int, vhost: str, queue: str) -> int | None:
-    """Return the ID of the team that owns a queue now. Permission checks call this for one queue after another."""
+    """Return the ID of the team whose roles cover a queue now. Permission checks call this for many queues."""
     owners = load_owners()
     snapshot = get_latest_snapshot(broker_id)
     version = owners.version, snapshot and snapshot.snapshot_id
@@ -198,7 +203,7 @@ def find_team_id(broker_id: int, vhost: str, queue: str) -> int | None:
     if cached is None or cached[0] != version:
         cached = _current[broker_id] = version, owners
     name = _BROKER_NAME.read(broker_id)
-    team = None if name is None else cached[1].get_team(Broker(pk=broker_id, name=name), vhost, queue)
+    team = None if name is None else cached[1].get_team_with_access(Broker(pk=broker_id, name=name), vhost, queue)
     return team.pk if team else None
 
 

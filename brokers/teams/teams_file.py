@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from django.db import transaction
+from django.db.models import Q
 
 from brokers.alerts.files.rules_file import FileDifference, compare_documents, dump_documents, read_documents
 from brokers.registry.pattern_check import PatternCheck
@@ -36,6 +37,10 @@ def validate_team_import(documents: Sequence[TeamDocument], *, prune: bool) -> l
     names = {document.name for document in documents}
     others = [] if prune else [team for team in Team.objects.all() if team.name not in names]
     errors = storage.validate_teams(documents, others)
+    # Renaming a team in the file looks the same as removing it.
+    with_access = Team.objects.filter(Q(grants__gt=0) | Q(api_tokens__gt=0) | Q(group_mappings__role="operator"))
+    for name in with_access.exclude(name__in=names).values_list("name", flat=True) if prune else ():
+        errors[name] = {"name": "Roles or tokens are limited to this team. Rename or delete it on its page."}
     return [f"{name}: {field}: {message}" for name, fields in errors.items() for field, message in fields.items()]
 
 

@@ -6,6 +6,7 @@ from django.core.management import CommandError, call_command
 from brokers.messages.tap.firehose import TapTarget
 from brokers.teams.models import Team
 from brokers.teams.storage import delete_team, update_queue_profile
+from brokers.teams.teams_file import validate_team_import
 from dashboard.accounts import members, tokens
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.models import Permission, Role, User
@@ -55,6 +56,20 @@ def test_change_of_owner_applies_to_rights_that_are_already_loaded(prod, payment
     update_queue_profile(prod, "shop", "pay.refund", {"team": Team.objects.get(name="Shipping")}, "test")
     assert not rights.has_permission(Permission.PEEK, prod.pk, "shop", "pay.refund")
     assert list_readable(user, prod) == {"pay.capture"}
+
+
+def test_dead_letter_queue_stays_with_its_own_team_when_only_one_source_is_left(prod, payments):
+    user = make_user()
+    members.grant_role(user, Role.OPERATOR, None, "", [Permission.PEEK], payments)
+    Team.objects.create(name="Platform", queues=[{"name": "failed-*"}])
+    assert list_readable(user, prod) == PAYMENTS - {"failed-payments"}
+
+
+def test_pruning_never_deletes_a_teams_roles(payments):
+    assert validate_team_import([], prune=True) == []
+    members.grant_role(make_user(), Role.OPERATOR, None, "", [], payments)
+    [error] = validate_team_import([], prune=True)
+    assert error.startswith("Payments: name: Roles or tokens are limited to this team.")
 
 
 def test_tap_covers_only_a_queue_and_ends_with_its_ownership(prod, payments, clock):

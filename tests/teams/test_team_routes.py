@@ -72,8 +72,8 @@ def test_publishing_reaches_only_the_teams_queues(scene):
         path = f"exchanges/{vhost}/{exchange}" if exchange else f"queues/{vhost}/{key}"
         return scene.api.call("POST", f"/brokers/shop/{path}/publish", {"messages": [message]}).content.decode()
 
-    def by_gateway(exchange, key, copies):
-        body = {"properties": {"headers": {"BCC": copies}}, "routing_key": key, "payload": "x"}
+    def by_gateway(exchange, key, copies, **properties):
+        body = {"properties": {"headers": {"BCC": copies}, **properties}, "routing_key": key, "payload": "x"}
         url = f"/rabbitmq/shop/api/exchanges/{vhost}/{exchange or 'amq.default'}/publish"
         headers = {"Authorization": f"Bearer {scene.api.token}"}
         answer = scene.api.client.post(url, body | {"payload_encoding": "string"}, "application/json", headers=headers)
@@ -96,6 +96,11 @@ def test_publishing_reaches_only_the_teams_queues(scene):
         for route in foreign + own:
             answer = publish(*route)
             assert ("reaches another queue" in answer) == (route in foreign), (publish.__name__, route, answer[-600:])
+    # The message would expire into the other team's queue.
+    scene.shop.channel.queue_declare("spill", durable=True, arguments={"x-dead-letter-exchange": "orders"})
+    scene.shop.channel.queue_bind("catalog", "orders", "spill")
+    scene.assign("spill", "Search")
+    assert "reaches another queue" in by_gateway("", "spill", [], expiration="1")
     scene.shop.wait("work", 3 * len(own))
     assert scene.shop.count("catalog") == 0
 
@@ -113,9 +118,9 @@ def test_replay_holds_back_what_another_team_would_get(scene):
 
 
 def test_member_cannot_resume_a_job_that_reaches_other_queues(scene):
-    for target, status in ((Target("exchange", exchange="orders"), 403), (Target("queue", queue="work"), 200)):
+    for teams, status in ((None, 403), ((Team.objects.get(name="Search").pk,), 200)):
         Job.objects.all().delete()
-        job = enqueue_replay(scene.broker, scene.shop.vhost, target=target)
+        job = enqueue_replay(scene.broker, scene.shop.vhost, target=Target("queue", queue="delay"), target_teams=teams)
         Job.objects.update(state=JobState.PAUSED)
         assert scene.api.status(f"/replays/{job.pk}/resume", "POST") == status
 

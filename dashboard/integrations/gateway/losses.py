@@ -91,7 +91,9 @@ def parse_published_message(body: Mapping[str, Any]) -> RawMessage:
     try:
         if isinstance(headers, dict):
             headers = convert_untyped_header(headers)["value"]
-        encoded = message_from_json({"properties": {"headers": headers or {}}}).properties
+        # Any expiration can pass the message on to the queue's dead-letter exchange.
+        expiry = {"expiration": "0"} if isinstance(properties, dict) and "expiration" in properties else {}
+        encoded = message_from_json({"properties": {"headers": headers or {}, **expiry}}).properties
         return RawMessage(
             b"", key, encoded, b64decode(payload) if body.get("payload_encoding") == "base64" else payload
         )

@@ -102,13 +102,16 @@ def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = ""
     vhost = problems[0].fault.vhost
     around = list_open_problems(rights, broker_id, vhost, clock.now_ms(), live=True)
     open_problems = around.select(recommendations=False).active
+    scopes = acting.list_silence_scopes(problems)
+    if not rights.has_role(Role.OPERATOR, broker_id, vhost or None):
+        scopes = [scope for scope in scopes if scope is not acting.SilenceScope.VHOST]
     response = _render_dialog(
         request,
         "problems/silence.html",
         form,
         problems,
         worse=worse,
-        scopes=acting.list_silence_scopes(problems),
+        scopes=scopes,
         open_count=sum(not vhost or problem.fault.vhost == vhost for problem in open_problems),
     )
     if chosen.errors:

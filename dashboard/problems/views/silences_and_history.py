@@ -97,7 +97,8 @@ def end_silence(request: HttpRequest, silence_id: int) -> HttpResponse:
 def delete_weekly_silence(request: HttpRequest, silence_id: int) -> HttpResponse:
     """Ask for a confirmation, and then end all periods of a weekly silence."""
     silence = _get_silence_or_404(request, silence_id, weekly__isnull=False)
-    require_role(get_request_rights(request), Role.OPERATOR, silence.broker, silence.vhost)
+    for queue in silence.queues or [""]:
+        require_role(get_request_rights(request), Role.OPERATOR, silence.broker, silence.vhost, queue)
     back = get_dialog_parent_url(request) or reverse("pages:alert_silences")
     if request.method == "GET":
         context = {"what": describe_silence(silence), "hours": get_weekly_hours(silence), "back": back}

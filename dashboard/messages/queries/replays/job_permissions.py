@@ -45,7 +45,7 @@ def _find_possible_target(rights: Rights, broker_id: int | None, spec: Spec) -> 
     own = rights.get_team_limit(Permission.REPLAY, broker_id, spec.target_vhost) or ()
     if spec.target is None or (spec.target_teams and set(spec.target_teams) <= set(own)):
         return ANY_QUEUE
-    return spec.target.queue if spec.target.kind == "queue" else None
+    return spec.queue if spec.is_put_back else None
 
 
 def _locate(broker: Broker | None, vhost: str, queue: QueueName) -> PermissionTarget:
