@@ -10,6 +10,7 @@ from brokers.jobs.queue_owners import find_team_id
 from brokers.messages.content.source.paths import MessagePaths
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.properties import decode_headers, get_text_property
+from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.rabbitmq.routing.simulation import get_cc_routing_keys
 from brokers.topology.reading import Topology
 
@@ -59,7 +60,8 @@ class TeamReach:
             if address and (expires or self._paths.is_delay_queue(queue)):
                 following = {(name, address[1]) for name in self._route(*address, headers)} - seen
                 seen |= following
-                pending += [one for one in following if not self._paths.is_dead_letter_queue(one[0])]
+                # By its routes alone, a work queue that receives expired messages is a dead-letter queue too.
+                pending += [one for one in following if not is_named_like_dead_letter_queue(one[0])]
 
     def _route(self, exchange: bytes, key: bytes, headers: Table) -> frozenset[str]:
         text = key.decode(errors="replace")
