@@ -213,7 +213,8 @@ def act(
     subject = subject or next(iter(names), "")
     team_queues = []
     # The owners are read before the check, so that a change in between cancels the job.
-    if broker and _get_permission_error(actor.rights, needs, permission, PermissionTarget(broker, vhost)):
+    has_team = any(scope.team_id for scope in actor.rights.scopes)
+    if broker and has_team and _get_permission_error(actor.rights, needs, permission, PermissionTarget(broker, vhost)):
         team_queues = [(vhost, name, find_team_id(broker.pk, vhost, name)) for name in names]
     places = [PermissionTarget(broker, vhost, queue) for queue in queues or [None]] + ([also] if also else [])
     errors = (_get_permission_error(actor.rights, needs, permission, place) for place in places)

@@ -144,9 +144,10 @@ def _audit(access: ReplayAccess, request: JobRequest, attempt: Attempt) -> Itera
     action, intent = describe_attempt(request, attempt)
     vhost = request.spec.vhost
     queue = request.spec.queue
-    # The check is repeated, so that the job stops if it depends on a team's grant and the queue changes its owner.
-    may_replay = access.actor.rights.has_permission(Permission.REPLAY, request.broker.pk, vhost)
-    permission = Permission.PURGE if may_replay and request.spec.deletes else Permission.REPLAY
+    # Repeating a check that depends on a team's grant makes the job stop if the queue changes its owner.
+    needed = (Permission.REPLAY, Permission.PURGE) if request.spec.deletes else (Permission.REPLAY,)
+    has_permission = access.actor.rights.has_permission
+    permission = next((one for one in needed if not has_permission(one, request.broker.pk, vhost)), None)
     with (
         # Convert errors outside the audited action, so that the audit log keeps the broker's own error text.
         handle_request(access, request),

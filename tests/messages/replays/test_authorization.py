@@ -39,11 +39,11 @@ def expect_decisions(*vhosts):
     checked = []
     has_permission = Rights.has_permission
 
-    def record(rights, permission, broker_id=None, vhost=None):
+    def record(rights, permission, broker_id=None, vhost=None, queue=None):
         caller = inspect.currentframe().f_back.f_globals["__name__"]
         if permission is Permission.REPLAY and caller in {guards.__name__, audit.__name__}:
             checked.append(vhost)
-        return has_permission(rights, permission, broker_id, vhost)
+        return has_permission(rights, permission, broker_id, vhost, queue)
 
     with patch.object(Rights, "has_permission", record):
         yield

@@ -20,7 +20,8 @@ def list_requirements(spec: Spec, broker: Broker | None, target_broker: Broker |
     source = _locate(broker, spec.vhost, spec.queue)
     # Each message's route is checked against `target_teams`.
     target = _locate(target_broker, spec.target_vhost, ANY_QUEUE)
-    requirements = [Requirement(Permission.REPLAY, place) for place in (target, source)]
+    places = [source] if (target.broker, target.vhost) == (source.broker, source.vhost) else [target, source]
+    requirements = [Requirement(Permission.REPLAY, place) for place in places]
     if spec.deletes:
         requirements.append(Requirement(Permission.PURGE, source))
     return requirements
@@ -32,17 +33,19 @@ def describe_missing_job_permission(rights: Rights, job: Job) -> str:
     # Resolving messages in doubt continues the job that left them.
     while spec.settles and (earlier := Job.objects.filter(pk=spec.settles.job_id).first()):
         spec = parse_replay_spec(earlier.params)
-    for permission, place in list_requirements(spec, job.broker, load_target_broker(job, spec)):
+    target_broker = load_target_broker(job, spec)
+    target = _locate(target_broker, spec.target_vhost, _find_possible_target(rights, target_broker, spec))
+    requirements = [Requirement(Permission.REPLAY, target), *list_requirements(spec, job.broker, target_broker)]
+    for permission, place in requirements:
         broker_id = place.broker.pk if place.broker else None
-        queue = _find_possible_target(rights, broker_id, spec) if place.queue is ANY_QUEUE else place.queue
-        if not rights.has_permission(permission, broker_id, place.vhost or None, queue):
+        if not rights.has_permission(permission, broker_id, place.vhost or None, place.queue):
             return describe_missing_permission(rights, permission, place.broker, place.vhost)
     return ""
 
 
-def _find_possible_target(rights: Rights, broker_id: int | None, spec: Spec) -> QueueName:
+def _find_possible_target(rights: Rights, broker: Broker | None, spec: Spec) -> QueueName:
     """Return None if another member started the job, and it can reach queues outside this member's teams."""
-    own = rights.get_team_limit(Permission.REPLAY, broker_id, spec.target_vhost) or ()
+    own = rights.get_team_limit(Permission.REPLAY, broker.pk if broker else None, spec.target_vhost) or ()
     if spec.target is None or (spec.target_teams and set(spec.target_teams) <= set(own)):
         return ANY_QUEUE
     return spec.queue if spec.is_put_back else None
