@@ -1,6 +1,7 @@
 """Objects and clients that work on RabbitMQ 3.13, some of which 4.3 rejects or ignores."""
 
 from typing import Any
+from unittest.mock import patch
 
 import pika
 
@@ -44,10 +45,11 @@ def connect_client(broker: TestBroker, vhost: str, name: str) -> pika.BlockingCo
     """Connect one of the `CLIENTS`, and consume from the queue `plain`."""
     parameters = pika.URLParameters(broker.amqp)
     parameters.virtual_host, parameters.client_properties = vhost, {"connection_name": name}
-    if name == "small-frame":
-        # pika’s setter refuses what older clients ask for.
-        parameters._frame_max = 4096
-    connection = pika.BlockingConnection(parameters)
+    # pika now refuses the frame size that older clients ask for.
+    with patch.object(pika.spec, "FRAME_MIN_SIZE", 4096):
+        if name == "small-frame":
+            parameters.frame_max = 4096
+        connection = pika.BlockingConnection(parameters)
     try:
         channel = connection.channel()
         channel.basic_qos(prefetch_count=7, global_qos=name == "global-prefetch")
