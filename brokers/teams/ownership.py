@@ -1,5 +1,6 @@
 """Looks up the owner, runbook and description of queues without a database query for each queue."""
 
+import re
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
@@ -92,9 +93,15 @@ class Owners:
         return self._find_owning_team(broker, vhost, name)[0]
 
     def get_team_with_access(self, broker: Broker, vhost: str, name: str) -> Team | None:
-        """Unlike `get_team`, prefer any pattern to the source queues. A shared queue outlives one of its sources."""
+        """Return the team whose roles cover a queue.
+
+        Source queues don't prove that a dead-letter queue isn't shared: a source can be gone, and applications publish
+        to error queues. So they count only for a queue that no pattern covers, and that is named after one of them.
+        """
         team, _ = self._find_team_by_assignment_or_pattern(broker, vhost, name)
-        return team or self.get_team(broker, vhost, name)
+        if team or not any(_is_named_after(name, source) for source in self._list_sources(broker, vhost, name)):
+            return team
+        return self.get_team(broker, vhost, name)
 
     def get_team_ignoring_manual_assignment(self, broker: Broker, vhost: str, name: str) -> Team | None:
         """Return the team that would own a queue if it had not been assigned manually."""
@@ -143,6 +150,14 @@ class Owners:
 
     def _find_owner_of_dead_letter_sources(self, broker: Broker, vhost: str, name: str) -> Team | None:
         """Return the team that owns every queue that dead-letters into the given queue, unless it leaves that out."""
+        teams = set()
+        for source in self._list_sources(broker, vhost, name):
+            team, pattern = self._find_team_by_assignment_or_pattern(broker, vhost, source)
+            is_left_out = pattern and (pattern.limits.work_queues_only or not pattern.limits.matches_name(name))
+            teams.add(None if is_left_out else team)
+        return teams.pop() if len(teams) == 1 else None
+
+    def _list_sources(self, broker: Broker, vhost: str, name: str) -> tuple[str, ...]:
         if broker.pk not in self._dead_letter_queues:
             snapshot = get_latest_snapshot(broker.pk)
             queues = snapshot.table(Kind.QUEUE).objects if snapshot else []
@@ -150,18 +165,18 @@ class Owners:
                 (queue.vhost, queue.name): queue.detail for queue in queues if b'"dead_letters_of"' in queue.detail
             }
         encoded = self._dead_letter_queues[broker.pk].get((vhost, name))
-        teams = set()
-        for source in _list_dead_letter_source_queues(encoded) if encoded else ():
-            team, pattern = self._find_team_by_assignment_or_pattern(broker, vhost, source)
-            is_left_out = pattern and (pattern.limits.work_queues_only or not pattern.limits.matches_name(name))
-            teams.add(None if is_left_out else team)
-        return teams.pop() if len(teams) == 1 else None
+        return _list_dead_letter_source_queues(encoded) if encoded else ()
 
     def _get_matcher(self, broker: Broker) -> PatternMatcher:
         matchers = self._stored.matchers
         if broker.name not in matchers:
             matchers[broker.name] = PatternMatcher(self._stored.patterns, broker.name)
         return matchers[broker.name]
+
+
+def _is_named_after(name: str, source: str) -> bool:
+    """Return whether a name contains the source's as whole words, as `dlq.orders` and `orders_error` do."""
+    return re.search(rf"(?<![^\W_]){re.escape(source)}(?![^\W_])", name) is not None
 
 
 @cache_per_object

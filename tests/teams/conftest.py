@@ -11,7 +11,7 @@ from tests.support.builders import SnapshotObject, append_snapshot, make_broker,
 from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 
 
-def _make_dead_letter_queue(name: str, *sources: str) -> SnapshotObject:
+def make_dead_letter_queue(name: str, *sources: str) -> SnapshotObject:
     detail = QueueDetail(type="classic", dead_letters_of=sources, dead_letter_sources=len(sources))
     return snapshot_queue("shop", name, detail=detail, ready=1)
 
@@ -23,8 +23,8 @@ def prod(db: None) -> Iterator[Broker]:
         broker = make_broker("prod", management_url=server.url)
         queues = [
             *(snapshot_queue("shop", name, ready=500) for name in ("pay.capture", "pay.refund", "ship.labels", "mail")),
-            _make_dead_letter_queue("failed-payments", "pay.capture", "pay.refund"),
-            _make_dead_letter_queue("failed-all", "pay.capture", "ship.labels"),
+            make_dead_letter_queue("failed-payments", "pay.capture", "pay.refund"),
+            make_dead_letter_queue("failed-all", "pay.capture", "ship.labels"),
             snapshot_queue("hr", "salaries", ready=500),
         ]
         append_snapshot(

@@ -4,6 +4,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from brokers.messages.tap.firehose import TapTarget
+from brokers.metrics.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.storage import delete_team, update_queue_profile
 from brokers.teams.teams_file import validate_team_import
@@ -12,13 +13,15 @@ from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.models import Permission, Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.accounts.sso.models import GroupMapping, Identity
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.messages.actions.tap import TapRequest, TapSession
 from tests.shell.api.conftest import make_api_client
-from tests.support.builders import make_user
+from tests.support.builders import append_snapshot, make_user
 from tests.support.warren.pages import Page, signed_in
+from tests.teams.conftest import make_dead_letter_queue
 
 QUEUES = ("pay.capture", "pay.refund", "ship.labels", "mail", "failed-payments", "failed-all")
-PAYMENTS = {"pay.capture", "pay.refund", "failed-payments"}
+PAYMENTS = {"pay.capture", "pay.refund"}
 
 
 @pytest.fixture
@@ -58,11 +61,40 @@ def test_change_of_owner_applies_to_rights_that_are_already_loaded(prod, payment
     assert list_readable(user, prod) == {"pay.capture"}
 
 
-def test_dead_letter_queue_stays_with_its_own_team_when_only_one_source_is_left(prod, payments):
+@pytest.mark.parametrize(
+    ("name", "sources", "is_readable"),
+    [
+        ("dlq.pay.capture", ["pay.capture"], True),
+        ("failed_pay.capture_1", ["pay.capture", "pay.refund"], True),
+        ("pay.failed", ["pay.capture", "ship.labels"], True),
+        # Other applications may publish to it, or it has messages from a source that is gone.
+        ("error", ["pay.capture"], False),
+        ("dlq.prepay.capture", ["pay.capture"], False),
+        ("dlq.pay.capture", ["pay.capture", "ship.labels"], False),
+        ("ship.dlq.pay.capture", ["pay.capture"], False),
+    ],
+)
+def test_source_queues_give_access_only_to_a_queue_that_is_named_after_one(prod, payments, name, sources, is_readable):
+    append_snapshot(prod, {Kind.QUEUE: [make_dead_letter_queue(name, *sources)]})
     user = make_user()
     members.grant_role(user, Role.OPERATOR, None, "", [Permission.PEEK], payments)
+    assert load_rights(user).has_permission(Permission.PEEK, prod.pk, "shop", name) == is_readable
+
+
+def test_queue_page_says_when_its_owners_roles_dont_cover_it(prod, payments):
+    user = make_user()
+    members.grant_role(user, Role.OPERATOR, None, "", [Permission.PEEK], payments)
+    url, hint = f"/brokers/{prod.pk}/queue", "cover this queue only if it is assigned"
+    assert hint in Page.open(signed_in(user), url, vhost="shop", name="failed-payments").text
+    update_queue_profile(prod, "shop", "failed-payments", {"team": payments}, "test")
+    assert hint not in Page.open(signed_in(user), url, vhost="shop", name="failed-payments").text
+    assert list_readable(user, prod) == PAYMENTS | {"failed-payments"}
+
+
+def test_dialog_names_the_team_with_the_messages_and_the_team_with_access(prod, payments):
     Team.objects.create(name="Platform", queues=[{"name": "failed-*"}])
-    assert list_readable(user, prod) == PAYMENTS - {"failed-payments"}
+    preview = Preview(DestructiveAction.REPLAY, (prod,), None, "", vhost="shop", queue="failed-payments")
+    assert preview.owner_note == "Owned by teams Payments, Platform."
 
 
 def test_pruning_never_deletes_a_teams_roles(payments):

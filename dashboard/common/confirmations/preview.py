@@ -112,7 +112,8 @@ class Preview:
         places = [(loss.broker, loss.vhost, loss.name) for loss in self.losses if loss.kind in _OWNED_KINDS]
         if self.queue:
             places.append((self.brokers[0].name, self.vhost, self.queue))
-        teams = [owners.get_team(brokers[broker], vhost, name) for broker, vhost, name in places if broker in brokers]
+        queues = [(brokers[broker], vhost, name) for broker, vhost, name in places if broker in brokers]
+        teams = [find(*queue) for queue in queues for find in (owners.get_team, owners.get_team_with_access)]
         if self.vhost and not places:
             teams = [owners.get_vhost_ownership(broker, self.vhost).team for broker in self.brokers]
         return sorted({team.name for team in teams if team})

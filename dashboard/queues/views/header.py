@@ -29,15 +29,15 @@ def build_header_context(
     rights, zone = get_request_rights(request), timezone.get_current_timezone()
     page = page or build_queue_page(rights, queue, zone, clock.now_ms(), only_first_screen=True)
     owners = load_owners()
+    place = Broker(pk=queue.facts.id, name=queue.facts.name), queue.vhost, queue.name
     header = {
         "queue": queue,
         "tab": tab,
         "query": urlencode({"vhost": queue.vhost, "name": queue.name}),
         "status": page.status,
         "params": {"broker": queue.facts.id, "vhost": queue.vhost, "name": queue.name},
-        "ownership": owners.get_queue_ownership(
-            Broker(pk=queue.facts.id, name=queue.facts.name), queue.vhost, queue.name
-        ),
+        "ownership": owners.get_queue_ownership(*place),
+        "team_with_access": owners.get_team_with_access(*place),
         "has_teams": bool(owners.teams),
         "can": get_allowed_actions(request, queue),
     }
