@@ -165,6 +165,7 @@ BREAKS: tuple[Break, ...] = (
         "An import with an argument of the wrong type applies nothing",
         unrecorded="No scenario imports an invalid argument.",
     ),
+    Break("`access apply` doesn't print new passwords", unrecorded="The scenarios apply their plans through the API."),
     Break("Imports keep omitted passwords", unrecorded="No scenario imports a user without a password."),
     Break("Credentials and card numbers are masked by default", unrecorded="No scenario's message has a credential."),
     Break("An export that would mask a value fails", unrecorded="No scenario exports a message with masks."),

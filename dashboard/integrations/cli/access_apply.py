@@ -71,7 +71,7 @@ def _apply_plan(client: Client, path: str, plan: Json, options: Namespace, *, as
     body |= {"confirm": plan["confirm"] or "", "expected_messages": options.expected_messages}
     start = partial(client.post, f"{plan_path}/apply", body)
     password_count = sum(change["new_password"] for change in plan["changes"])
-    if password_count and (options.passwords is not None or not as_json):
+    if password_count and not (as_json and options.passwords == "-"):
         start = partial(_save_passwords, start, options.passwords, password_count)
     plan = _wait_for_plan_and_print_it(client, plan_path, start(), as_json=as_json)
     check = plan["connection_check"]

@@ -106,6 +106,8 @@ def test_a_list_of_edits_can_save_its_passwords_but_not_prune(any_place, access,
     user, passwords = any_place.user("app", tags="management"), tmp_path / "passwords.json"
     command = ("apply", any_place.broker.name, write([{"operation": "change_password", "user": user}]))
     assert access(*command, "--prune")[0] == access(*command, "--check")[0] == 3
+    status, output, error = access(*command)
+    assert (status, output, "Nothing was changed" in error) == (3, "", True)
     status, output, _ = access(*command, "--passwords", passwords)
     assert (status, json.loads(output)["passwords"]) == (0, None)
     assert any_place.whoami(user, json.loads(passwords.read_text())[user]) == 200

@@ -57,7 +57,7 @@ def test_a_password_is_shown_once(any_place: BrokerSandbox, caplog: pytest.LogCa
 
     file, out = tmp_path / "plan.json", io.StringIO()
     file.write_bytes("\ufeff".encode() + json.dumps([{"operation": "add_user", "user": names[2]}]).encode("utf-8"))
-    call_command("access", "apply", place.broker.name, str(file), stdout=out, stderr=io.StringIO())
+    call_command("access", "apply", place.broker.name, str(file), "--passwords=-", stdout=out, stderr=io.StringIO())
     secrets.append(json.loads(out.getvalue())["passwords"][names[2]])
 
     for name, one in zip(names, secrets[1:], strict=True):

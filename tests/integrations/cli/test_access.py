@@ -115,7 +115,7 @@ def test_plans_match_and_the_audit_log_names_each_actor(run, watched_broker, vho
     local, remote = (
         [
             apply(runner, additions, "--dry-run"),
-            apply(runner, additions),
+            apply(runner, additions, "--passwords", "-"),
             apply(runner, [{"operation": "delete_user"}], "--close-connections", "--expected-messages=0"),
         ]
         for runner in (run_locally, run_command_if_remote)
@@ -142,5 +142,5 @@ def test_passwords_are_printed_if_waiting_for_a_long_plan_fails(tmp_path, capsys
     warren.post.side_effect = [plan, {"preview": {"losses": [], "notes": []}}, plan | passwords]
     flags = {"dry_run": False, "close_connections": False, "expected_messages": None, "check": False, "prune": False}
     with pytest.raises(CliError, match="unavailable"):
-        access.run(warren, Namespace(verb="apply", broker="shop", plan=str(file), **flags))
+        access.run(warren, Namespace(verb="apply", broker="shop", plan=str(file), passwords="-", **flags))
     assert json.loads(capsys.readouterr().out) == plan | {"done": 5} | passwords

@@ -208,7 +208,7 @@ def test_remote_access_matches_the_local_command(warren, watched_broker, vhost, 
     question = ("access", "may", user, vhost, "queue.purge", "queue=orders", "--broker", "shop")
     assert warren("access", "apply", "shop", plan, "--dry-run")[0] == 0
     assert warren(*question)[0] == 1
-    status, output, _ = warren("access", "apply", "shop", plan)
+    status, output, _ = warren("access", "apply", "shop", plan, "--passwords", "-")
     try:
         assert (status, list(json.loads(output)["passwords"])) == (0, [user])
         remote = warren(*question)
