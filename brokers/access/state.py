@@ -127,7 +127,11 @@ def fetch_record(client: Client, key: Key) -> Value | None:
 
 def fetch_password_hashes(broker: Broker, names: Collection[str]) -> dict[str, str | None]:
     """Fetch the hashes of those users that exist, to notice a new password. Never store them. Raises BrokerError."""
-    users = _fetch_resource(get_management_api(broker), ["users"], tuple[dict[str, Any], ...]) if names else ()
+    api = get_management_api(broker)
+    if len(names) > 1:
+        users = _fetch_resource(api, ["users"], tuple[dict[str, Any], ...])
+    else:
+        users = _fetch_resource_as_tuple(api, ["users", *names], dict[str, Any]) if names else ()
     return {user["name"]: user.get("password_hash") for user in users if user.get("name") in names}
 
 
