@@ -92,7 +92,7 @@ class AccessEditForm(Form):
     def __init__(
         self, operation: str, entered: Mapping[str, str], current: Value | None, *, posted: bool = False
     ) -> None:
-        """`current` has the edited object's values on the broker. It is None if the broker couldn't be read."""
+        """`current` has the edited object's values on the broker. If it is None, the shown values count."""
         self.operation = operation
         self.title = TITLES[operation]
         needed, possible = OPERATIONS[operation]

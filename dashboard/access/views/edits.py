@@ -59,7 +59,7 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
     operation = operation if operation in OPERATIONS else "set_permissions"
     key, current, unread = get_edited_key(operation, entered), None, ""
     try:
-        current = fetch_current_values(broker, key) if key else {}
+        current = fetch_current_values(broker, key) if key else None
     except BrokerError as error:
         unread = f"{error.detail} {error.remedy}".strip()
     form = AccessEditForm(operation, entered, current, posted=request.method == "POST")

@@ -9,10 +9,11 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.http import HttpResponse
 
+from brokers.access.models import Plan
 from brokers.access.plans.edits import OPERATIONS, EditError, parse_edits
 from dashboard.access.forms.edit import TITLES, AccessEditForm
 from dashboard.accounts.models import Role
-from tests.access.edits.conftest import BrokerSandbox
+from tests.access.edits.conftest import BrokerSandbox, apply
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
@@ -166,3 +167,15 @@ def test_form_loads_current_values_for_user_and_vhost(any_place: BrokerSandbox) 
     assert load(user=user, vhost="").status_code == load(operation="add_user", user="new").status_code == 204
     for name in ("nobody", ".", "..", "a/b", "a\0", "a" * 300):
         assert load(user=name, vhost=name).status_code in {200, 204}
+
+
+def test_form_copies_the_shown_patterns_to_a_vhost_pattern(any_place: BrokerSandbox) -> None:
+    user, tenant = any_place.user("billing"), any_place.vhost("tenant")
+    patterns = {"configure": "^a", "write": "^b", "read": "^c"}
+    shown = {f"shown-{name}": pattern for name, pattern in patterns.items()}
+    entered = {"user": user, "vhost": "", "vhost_pattern": f"{tenant}*", **patterns, **shown}
+
+    signed_in(make_user("root", Role.ADMINISTRATOR)).post(f"/brokers/{any_place.broker.pk}/access/edit", entered)
+
+    apply(Plan.objects.get())
+    assert any_place.row(user, tenant) == patterns
