@@ -94,6 +94,8 @@ def list_net_changes(broker: Broker, from_ms: int, to_ms: int) -> list[Change]:
     first: dict[Key, Value | None] = {}
     last: dict[Key, Value | None] = {}
     for row in rows.iterator():
+        if row.password and row.before == row.after:
+            continue
         key = get_record_key(row)
         first.setdefault(key, row.before)
         last[key] = row.after

@@ -42,16 +42,17 @@ def list_imported_access_steps(document: Mapping[str, Any], vhost: str = "") -> 
 def record_member_changes(broker: Broker, steps: Iterable[Step], entry_id: int, *, author: str = "") -> Iterator[None]:
     """Run `steps` in this block. What changes in their records is attributed to the audit entry's member."""
     keys = _list_affected_keys(broker, steps)
-    if not keys:
+    # Without this reading, an earlier change by someone else would look like the member's.
+    old_hashes = _read_and_record(broker, keys) if keys else None
+    if old_hashes is None:
         yield
         return
-    old_hashes = _read_and_record(broker, keys)
     latest, began_ms = _get_latest_change_id(), clock.now_ms()
     try:
         yield
     finally:
         # A request that failed may still have changed some of them.
-        for user, new_hash in _read_and_record(broker, keys).items():
+        for user, new_hash in (_read_and_record(broker, keys) or {}).items():
             if old_hashes.get(user, new_hash) != new_hash:
                 history.record_password_change(broker, Key(RecordKind.USER, user), {})
         # A poll may have found a change first.
@@ -61,7 +62,7 @@ def record_member_changes(broker: Broker, steps: Iterable[Step], entry_id: int, 
         AccessChange.objects.filter(match_ids(own)).update(by_whom=member, author=author, since_ms=began_ms)
 
 
-def _read_and_record(broker: Broker, keys: Collection[Key]) -> dict[str, str | None]:
+def _read_and_record(broker: Broker, keys: Collection[Key]) -> dict[str, str | None] | None:
     """Record how these records differ from the last reading, and return the password hashes of their users."""
     latest = _get_latest_change_id()
     try:
@@ -74,7 +75,7 @@ def _read_and_record(broker: Broker, keys: Collection[Key]) -> dict[str, str | N
         return fetch_password_hashes(broker, {key.user for key in keys if key.kind is RecordKind.USER})
     except BrokerError as error:
         logger.warning("The access history of %s may not name who made a change: %s", broker.name, error.detail)
-        return {}
+        return None
 
 
 def _get_latest_change_id() -> int:

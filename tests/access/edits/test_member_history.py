@@ -2,14 +2,16 @@
 
 import json
 from typing import Any
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 
-from brokers.access import history
+from brokers.access import history, member_changes
 from brokers.access.models import AccessChange
-from brokers.access.state import fetch_records
+from brokers.access.state import fetch_record, fetch_records
 from brokers.core import clock
 from brokers.problems.problem import Problem
+from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.operations.calls import OperationCalls
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.timeline.queries import list_related_changes
@@ -134,6 +136,24 @@ def test_outside_changes_around_an_operation_stay_outside(ana: Member) -> None:
     assert ana.call_gateway("PUT", f"permissions/{ana.vhost}/{ana.user}", {**NARROW, "read": "("}) == 400
 
     assert ana.take_changes() == [("permissions", ""), ("permissions", "ana"), ("permissions", ""), ("user", "")]
+
+
+def test_new_password_doesnt_hide_a_new_tag(ana: Member) -> None:
+    began_ms = clock.now_ms()
+    assert ana.call_gateway("PUT", f"users/{ana.user}", {"tags": "administrator", "password": "second"}) < 300
+
+    [change] = history.list_net_changes(ana.place.broker, began_ms, clock.now_ms())
+
+    assert (change.before, change.after) == ({"tags": []}, {"tags": ["administrator"]})
+
+
+def test_failed_reading_doesnt_blame_the_member(ana: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    timeout = BrokerError(ErrorKind.TIMEOUT, "The request timed out.", "")
+    ana.place.permit(ana.user, ana.vhost, read="outside")
+    monkeypatch.setattr(member_changes, "fetch_record", Mock(wraps=fetch_record, side_effect=[timeout, DEFAULT]))
+    assert ana.call_gateway("PUT", f"permissions/{ana.vhost}/{ana.user}", {**NARROW, "read": "("}) == 400
+
+    assert ana.take_changes() == [("permissions", "")]
 
 
 def test_poll_during_an_operation_does_not_blame_the_outside(ana: Member, monkeypatch: pytest.MonkeyPatch) -> None:
