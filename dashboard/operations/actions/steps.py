@@ -93,18 +93,18 @@ class StepRunner:
         change = self.calls.prepare_change(step)
         check_change_is_safe(self.broker, change)
         undo = self.calls.plan_undo(change).steps if with_undo else ()
-        # The count comes last, so that as little time as possible passes before the call.
-        losses, deleted = self._verify_loss_was_confirmed(step)
-        row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
-        try:
-            with self.change_access([step]):
+        with self.change_access([step]):
+            # The count comes last, so that as little time as possible passes before the call.
+            losses, deleted = self._verify_loss_was_confirmed(step)
+            row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
+            try:
                 self._send_and_wait(change, step, losses, row)
-        except UnverifiedChangeError:
-            raise
-        except BrokerError:
-            row.delete()
-            delete_affected_object_records(self.entry_id, position)
-            raise
+            except UnverifiedChangeError:
+                raise
+            except BrokerError:
+                row.delete()
+                delete_affected_object_records(self.entry_id, position)
+                raise
         self._record_changes_in_audit_log(change, row)
         if step.operation in {"queue.purge", "queue.delete"}:
             # The scan would still show the deleted messages.
