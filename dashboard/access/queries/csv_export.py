@@ -109,7 +109,9 @@ def build_answer_table(answer: PermissionCheckResult, question: Question) -> Tab
     rows: list[Sequence[str]] = []
     if answer.verdict is not None:
         why = " ".join(strip_markup(reason.detail) for reason in answer.steps)
-        mark = "open" if answer.live or answer.unchecked else _MARKS.get(answer.verdict, answer.verdict.value)
+        mark = "yes" if answer.is_live_certain else _MARKS.get(answer.verdict, answer.verdict.value)
+        if mark == "no" and (answer.live or answer.unchecked):
+            mark = "open"
         rows.append((question.user, mark, f"{why} {strip_markup(answer.live or '')}".strip(), "rabbitmq_user"))
     people = answer.people or ()
     rows += [(one.user.name, "yes" if one.sure else "open", strip_markup(one.why), "rabbitmq_user") for one in people]

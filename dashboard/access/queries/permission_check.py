@@ -126,7 +126,7 @@ class PermissionCheckResult:
     - `warren`: who can perform the operation through Warren, if the form named no user.
     - `absent`: a warning if the queue or exchange doesn't exist.
     - `vhosts`: the vhosts to choose from, if several contain the queue or exchange.
-    - `live`: what the named user can still do on its open connections.
+    - `live`: what the named user can still do on its open connections. `is_live_certain` if Warren sees it do that.
     - `unchecked`: a warning if other users may have access on their open connections.
     """
 
@@ -141,6 +141,7 @@ class PermissionCheckResult:
     absent: SafeString | None = None
     vhosts: tuple[str, ...] = ()
     live: SafeString | None = None
+    is_live_certain: bool = False
     unchecked: str = ""
 
     @property
@@ -217,7 +218,8 @@ def run_permission_check(visible: VisibleAccess, params: Mapping[str, str]) -> P
     if question.user:
         reply = _check_single_user(visible, question)
         if reply.verdict is not CheckOutcome.YES and (live := visible.live.decide(question)):
-            reply = replace(reply, live=render_quoted_text_as_code(" ".join(live.why)))
+            why = render_quoted_text_as_code(" ".join(live.why))
+            reply = replace(reply, live=why, is_live_certain=bool(live.allowed))
         elif reply.verdict is not CheckOutcome.YES:
             reply = replace(reply, unchecked=visible.live.describe_gaps(question.vhost, [question.user]))
     elif question.vhost not in access.vhosts:

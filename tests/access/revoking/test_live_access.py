@@ -52,6 +52,9 @@ def test_audit_lists_a_consumer_that_was_revoked_outside_warren(feed):
         text = feed.browser.get(url).getvalue().decode()
         assert f"{feed.user} is still consuming from" in text, url
         assert f"{feed.user} has no permissions in any vhost" not in text, url
+    for user in ("", feed.user):
+        exported = feed.browser.get(f"{feed.access}?{check}&{queue}&user={user}&format=csv").getvalue().decode()
+        assert f"{feed.user},yes," in exported
     # The user isn't consuming from this queue, so its access is unknown and doesn't count.
     other = Page.open(feed.browser, f"{feed.access}/object", vhost=feed.vhost, queue="other").text
     assert "access to this queue. The result for some users is unknown." in other
