@@ -91,6 +91,9 @@ def test_bash_completes_commands_options_and_choices(monkeypatch, capsys):
         ("queues --ur", "--url"),
         ("token rev", "revoke"),
         ("problems --severity cr", "critical"),
+        ("access apply prod pypro", "pyproject.toml"),
+        ("rules apply pypro", "pyproject.toml"),
+        ("queues --ca-file pypro", "pyproject.toml"),
     ):
         press_tab = f"COMP_WORDS=(warren {typed}); COMP_CWORD={len(typed.split())}; _shtab_warren; echo $COMPREPLY"
         done = subprocess.run(["bash"], input=f"{script}\n{press_tab}", capture_output=True, text=True, check=True)

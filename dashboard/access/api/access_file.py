@@ -22,7 +22,7 @@ router = Router(tags=["access"])
 class AccessFileQuery(Schema):
     """Options for planning an access file."""
 
-    prune: bool = Field(default=False, description="Also remove the permissions and limits that the file omits.")
+    prune: bool = Field(default=False, description="Also remove the permissions, tags and limits that it omits.")
 
 
 class AccessDrift(Schema):

@@ -53,11 +53,15 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
     edit.add_argument("broker", help="the broker's name in Warren")
     edit.add_argument("plan", metavar="FILE", help="a file in the format of `access export`, or a JSON list of edits")
     edit.add_argument("--check", action="store_true", help="only list the differences, and exit with 1 if there is one")
-    edit.add_argument("--prune", action="store_true", help="remove the permissions and limits that the file omits")
+    edit.add_argument("--prune", action="store_true", help="remove permissions, tags and limits that the file omits")
     edit.add_argument(
         "--revoke", action="append", default=[], metavar="USER", help="prune this unlisted user even if it is connected"
     )
-    edit.add_argument("--passwords", metavar="FILE", help="save generated passwords in this new file")
+    edit.add_argument(
+        "--passwords",
+        metavar="FILE",
+        help="save generated passwords in this new file; - prints those of a list of edits",
+    )
     edit.add_argument("--dry-run", action="store_true", help="only show what would change")
     edit.add_argument(
         "--close-connections",

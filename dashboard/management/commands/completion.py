@@ -21,5 +21,14 @@ class Command(WarrenCommand):
                 if add_arguments := PARSERS.get(name) or LOCAL_PARSERS.get(name):
                     add_arguments(parser)
                 for option in CONNECTION_OPTIONS if name in PARSERS else ():
-                    parser.add_argument(option)
+                    parser.add_argument(option, metavar="FILE" if option.endswith("-file") else None)
+        _complete_file_names(root)
         self.stdout.write(shtab.complete(root, options["shell"]))
+
+
+def _complete_file_names(parser: ArgumentParser) -> None:
+    for action in parser._actions:  # noqa: SLF001 - argparse has no public list
+        if "FILE" in {action.metavar, action.dest.upper()}:
+            vars(action)["complete"] = shtab.FILE
+        for verb in action.choices.values() if isinstance(action.choices, dict) else ():
+            _complete_file_names(verb)
