@@ -148,7 +148,7 @@ def test_new_password_doesnt_hide_a_new_tag(ana: Member) -> None:
 
 
 def test_failed_reading_doesnt_blame_the_member(ana: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    timeout = BrokerError(ErrorKind.TIMEOUT, "The request timed out.", "")
+    timeout = BrokerError(ErrorKind.TOO_SLOW, "The request timed out.", "")
     ana.place.permit(ana.user, ana.vhost, read="outside")
     monkeypatch.setattr(member_changes, "fetch_record", Mock(wraps=fetch_record, side_effect=[timeout, DEFAULT]))
     assert ana.call_gateway("PUT", f"permissions/{ana.vhost}/{ana.user}", {**NARROW, "read": "("}) == 400
