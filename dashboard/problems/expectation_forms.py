@@ -90,7 +90,7 @@ class ExpectForm(WorkPatternForm):
         self.members = members[:_MEMBERS_SHOWN]
         self.unlisted_count = len(members) - len(self.members)
         self.firing_rules = queries.list_rules_that_keep_firing([problem, *others])
-        self.similar_questions = queries.list_similar_questions(problem.broker.pk, finding)
+        self.similar_questions = queries.list_similar_questions(rights, problem.broker.pk, finding)
         self.options = _list_options(finding)
         self.fields["when"] = fields.Choice(choices={value: label for value, label, _ in self.options}, required=True)
         self.initial = {

@@ -11,7 +11,8 @@ from brokers.problems.links import get_problem_url
 from brokers.problems.tracking import track_problems
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from dashboard.accounts.models import Role
+from brokers.teams.models import Team
+from dashboard.accounts.models import Grant, Role
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, get_problem_statuses, list_problem_rows, store_poll
 from tests.shell.api.test_alerts import api_for, send_json
@@ -71,6 +72,19 @@ def list_titles_by_row():
 
 def list_unacknowledged():
     return sorted(name for name, status in get_problem_statuses().items() if status == "unacknowledged")
+
+
+def test_team_member_acknowledges_only_the_teams_part_of_an_incident(scene):
+    user, team = make_user(), Team.objects.create(name="Mail", queues=[{"name": "mail"}])
+    Team.objects.create(name="Platform", queues=[{"name": "*.dead"}])
+    Grant.objects.create(user=user, role=Role.OPERATOR, team=team)
+    scene.client = signed_in(user)
+    scene.fire("Lag", "mail")
+    scene.fire("Depth", "mail.dead")
+    assert list_titles_by_row() == [["Depth", "Lag"]]
+    scene.acknowledge()
+    track_problems(now_ms())
+    assert list_unacknowledged() == ["Depth on mail.dead"]
 
 
 def test_only_symptoms_with_the_same_source_are_joined(scene):

@@ -61,6 +61,9 @@ def _acknowledge_similar(
     *,
     scope: AcknowledgmentScope = AcknowledgmentScope.INCIDENT,
 ) -> None:
+    if not actor.rights.has_role(Role.OPERATOR, problems[0].broker.pk, problems[0].fault.vhost or None):
+        # An incident can include another team's queue, whose problems would inherit the acknowledgment.
+        scope = AcknowledgmentScope.PROBLEM
     with _audit_problem_action(actor, "problem.acknowledge", problems, {"comment": comment}), transaction.atomic():
         if inactive := next((problem for problem in problems if not problem.active), None):
             raise ActionRefusedError(f"This problem is {inactive.status.value}, so it can’t be acknowledged.")

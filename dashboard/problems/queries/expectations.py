@@ -22,7 +22,7 @@ from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
-from dashboard.accounts.rights import Rights
+from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.problems.queries.filters import group_similar_problems
 from dashboard.problems.queries.grants import can_acknowledge_and_silence
@@ -89,8 +89,8 @@ def find_problem_to_expect(problems: Sequence[Problem]) -> Problem | None:
     return lead if len(problems) == 1 or is_one_incident or lead.finding.is_question else None
 
 
-def list_similar_questions(broker_id: int, finding: Finding) -> list[Finding]:
-    """Return the other open questions about the same fault in a question's vhost."""
+def list_similar_questions(rights: Rights, broker_id: int, finding: Finding) -> list[Finding]:
+    """Return the other open questions about the same fault in a question's vhost that the user may answer."""
     if not finding.is_question:
         return []
     findings = get_current_findings(broker_id).findings
@@ -103,6 +103,7 @@ def list_similar_questions(broker_id: int, finding: Finding) -> list[Finding]:
         and other.code == finding.code
         and other.vhost == finding.vhost
         and other.name != finding.name
+        and rights.has_role(Role.OPERATOR, broker_id, other.vhost or None, other.get_identity(broker_id).queue)
     ]
 
 

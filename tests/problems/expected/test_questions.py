@@ -5,10 +5,13 @@ import pytest
 from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
-from brokers.findings.silences.models import Silence
+from brokers.findings.silences.models import Origin, Silence
+from brokers.teams.models import Team
+from dashboard.accounts.models import Grant, Role
+from tests.support.builders import make_user
 from tests.support.warren.detectors import store_findings
 from tests.support.warren.notifying import store_occurrence
-from tests.support.warren.pages import Page
+from tests.support.warren.pages import Page, signed_in
 
 
 @pytest.fixture(autouse=True)
@@ -82,6 +85,21 @@ def test_similar_questions_are_answered_together_at_their_own_levels(shop):
     Page.open(shop.client, "/recommendations").follow("Silence…").press("Silence", similar="on")
     assert shop.list_questions() == []
     assert sorted(one["up_to"] for one in shop.api.get("/expectations")["items"]) == [2 * level for level in levels]
+
+
+@pytest.mark.slow
+def test_team_member_answers_only_the_teams_similar_questions(shop):
+    shop.wait(30)
+    user, team = make_user(), Team.objects.create(name="Payments", queues=[{"name": "pay.*"}])
+    Grant.objects.create(user=user, role=Role.OPERATOR, team=team)
+    common = {"code": "odd", "kind": "queue", "vhost": "/", "title": "Odd", "may_be_intended": True}
+    findings = [Finding(name=name, severity=Severity.WARNING, **common) for name in ("pay.a", "pay.b", "ship")]
+    store_findings(shop.broker, "timeouts", *findings)
+    key = findings[0].get_identity(shop.broker.pk).key
+    dialog = Page.open(signed_in(user), f"/brokers/{shop.broker.pk}/problems/{key}/expect")
+    assert "Also silence 1 similar problem" in dialog.text
+    dialog.press("Silence", similar="on")
+    assert sorted(Silence.expectations.filter(origin=Origin.USER).values_list("name", flat=True)) == ["pay.a", "pay.b"]
 
 
 @pytest.mark.slow
