@@ -285,9 +285,9 @@ def _get_permission_error(
     broker, vhost = place.broker, place.vhost
     where = broker.pk if broker else None, vhost or None, place.queue
     if needs is not None and not rights.has_role(needs, *where):
-        return describe_missing_role(rights, needs, broker, vhost)
+        return describe_missing_role(rights, needs, broker, vhost, place.queue)
     if permission is not None and not rights.has_permission(permission, *where):
-        return describe_missing_permission(rights, permission, broker, vhost)
+        return describe_missing_permission(rights, permission, broker, vhost, place.queue)
     return ""
 
 

@@ -13,7 +13,9 @@ from django.http import Http404, HttpRequest
 from django.http.response import HttpResponseBase
 
 from brokers.access.models import Plan
+from brokers.jobs.queue_owners import find_team_id
 from brokers.registry.models import Broker
+from brokers.teams.models import Team
 from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Rights, Role, get_request_rights
 
 
@@ -41,23 +43,31 @@ _DOING = {
     Permission.CLOSE: "Closing connections",
     Permission.REVEAL: "Revealing masked data",
 }
-_TEAM_ONLY = "Your role is limited to your team’s queues. Ask the owner or an administrator."
 
 
-def describe_missing_role(rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "") -> str:
+def _describe_team_limit(broker: Broker, vhost: str, queue: QueueName) -> str:
+    owner_id = find_team_id(broker.pk, vhost, queue) if isinstance(queue, str) else None
+    owner = Team.objects.filter(pk=owner_id or 0).first()
+    ask = f"team {owner.name}, which owns {queue}, or an administrator" if owner else "an administrator"
+    return f"Your role covers only the messages and problems of your team’s queues. Ask {ask}."
+
+
+def describe_missing_role(
+    rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "", queue: QueueName = None
+) -> str:
     """Return an error message that names the required role and the user's current role."""
     if broker and rights.has_role(role, broker.pk, vhost, ANY_QUEUE):
-        return _TEAM_ONLY
+        return _describe_team_limit(broker, vhost, queue)
     where, have = _describe_broker_and_vhost(rights, broker, vhost), _describe_current_role(rights, broker, vhost)
     return f"This requires the {role.value} role {where}. {have} Ask an administrator for access."
 
 
 def describe_missing_permission(
-    rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = ""
+    rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = "", queue: QueueName = None
 ) -> str:
     """Return an error message that names the required permission and explains how to get it."""
     if broker and rights.has_permission(permission, broker.pk, vhost, ANY_QUEUE):
-        return _TEAM_ONLY
+        return _describe_team_limit(broker, vhost, queue)
     has = rights.get_role(broker.pk if broker else None, vhost or None)
     have = "" if has == Role.OPERATOR else f"{_describe_current_role(rights, broker, vhost)} "
     doing = f"{_DOING[permission]} {_describe_broker_and_vhost(rights, broker, vhost)}"
@@ -112,7 +122,7 @@ def require_role(
     if rights.has_role(role, broker.pk if broker else None, vhost or None, queue):
         return
     _require_broker_and_vhost_access(rights, broker, vhost)
-    raise RefusedError(describe_missing_role(rights, role, broker, vhost))
+    raise RefusedError(describe_missing_role(rights, role, broker, vhost, queue))
 
 
 def require_permission(
@@ -125,7 +135,7 @@ def require_permission(
     if rights.has_permission(permission, broker.pk if broker else None, vhost or None, queue):
         return
     _require_broker_and_vhost_access(rights, broker, vhost)
-    raise RefusedError(describe_missing_permission(rights, permission, broker, vhost))
+    raise RefusedError(describe_missing_permission(rights, permission, broker, vhost, queue))
 
 
 def _require_broker_and_vhost_access(rights: Rights, broker: Broker | None, vhost: str) -> None:

@@ -167,4 +167,6 @@ def test_purging_names_the_owner_and_stops_at_the_team(scene):
     assert "Owned by team Catalog." in Page.open(administrator, url, vhost=shop.vhost, name="catalog").text
     for queue, status, left in (("catalog", 403, 1), ("work", 200, 0)):
         path = f"/brokers/shop/queues/{shop.vhost}/{queue}/messages?confirm={queue}"
-        assert (scene.api.status(path, "DELETE"), shop.count(queue)) == (status, left)
+        response = scene.api.call("DELETE", path)
+        assert (response.status_code, shop.count(queue)) == (status, left)
+        assert ("team Catalog, which owns catalog" in response.text) == (status == 403)

@@ -53,7 +53,7 @@ _REASONS: Final = {
     Gap.PARTIAL: "Beyond the end of the last peek",
     Gap.UNACKED: "Held by consumers",
     Gap.UPDATING: "Being updated for new settings or a new version",
-    Gap.NO_PERMISSION: "Requires the permission to peek",
+    Gap.NO_PERMISSION: "Requires the permission to peek at this queue",
     Gap.UNKNOWN: "Warren has no current message count",
     Gap.ARCHIVING: "Moving to the archive",
     Gap.INDEXING: "Being indexed",

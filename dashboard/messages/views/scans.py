@@ -306,7 +306,7 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 def _fetch_peek_notice_for_scan(rights: Rights, broker: Broker, queue: VisibleQueue) -> PeekNotice:
     can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost, queue.name)
-    missing = "" if can_peek else describe_missing_permission(rights, Permission.PEEK, broker, queue.vhost)
+    missing = "" if can_peek else describe_missing_permission(rights, Permission.PEEK, broker, queue.vhost, queue.name)
     sees_all = queue.facts.sees_all_vhosts
     notice = fetch_peek_notice(broker, queue.vhost, queue.name, MAX_MESSAGES, missing, sees_all_vhosts=sees_all)
     if rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost, queue.name):

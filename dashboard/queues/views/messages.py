@@ -244,7 +244,7 @@ def _get_permission_error(rights: Rights, permission: Permission, broker: Broker
     return (
         ""
         if rights.has_permission(permission, broker.pk, vhost, queue)
-        else describe_missing_permission(rights, permission, broker, vhost)
+        else describe_missing_permission(rights, permission, broker, vhost, queue)
     )
 
 
