@@ -85,6 +85,7 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
         "form": form,
         "problem": problem or " ".join(map(str, form.non_field_errors())),
         "unread": unread if key else get_permissions_fetch_error(broker),
+        "lacks_values": bool(unread) and not form.is_bound,
         "suggestions": load_name_suggestions(broker),
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem else HTTPStatus.OK

@@ -17,6 +17,7 @@ from tests.access.edits.conftest import BrokerSandbox, apply
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
+from tests.support.warren.dashboard_server import free_port
 from tests.support.warren.pages import read_html, signed_in
 
 ENTERED = {
@@ -89,9 +90,8 @@ def test_invalid_edit_raises_a_clear_error(given: Any, says: str) -> None:
 
 
 @pytest.mark.gate
-@pytest.mark.django_db
-def test_form_is_prefilled_from_the_query_string() -> None:
-    broker = make_broker("shop")
+def test_form_is_prefilled_from_the_query_string(any_place: BrokerSandbox) -> None:
+    broker = any_place.broker
     browser = make_api_client(None).client
     browser.force_login(make_user("root", Role.ADMINISTRATOR))
     page = f"/brokers/{broker.pk}/access/edit"
@@ -179,3 +179,11 @@ def test_form_copies_the_shown_patterns_to_a_vhost_pattern(any_place: BrokerSand
 
     apply(Plan.objects.get())
     assert any_place.row(user, tenant) == patterns
+
+
+@pytest.mark.django_db
+def test_form_shows_no_patterns_while_the_broker_is_down() -> None:
+    broker = make_broker(management_url=f"http://127.0.0.1:{free_port()}")
+    browser = signed_in(make_user("root", Role.ADMINISTRATOR))
+    page = read_html(browser.get(f"/brokers/{broker.pk}/access/edit", {"user": "billing", "vhost": "shop"}))
+    assert ("editing is unavailable" in page, 'name="read"' in page, "disabled>Preview" in page) == (True, False, True)
