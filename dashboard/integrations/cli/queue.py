@@ -3,8 +3,9 @@
 from argparse import Namespace
 
 from brokers.core.text.formats import format_per_second
+from dashboard.core.config.data_folder import COMMAND
 from dashboard.integrations.cli.client import Client, quote_path_segment
-from dashboard.integrations.cli.output import Json, print_json, print_line, print_table
+from dashboard.integrations.cli.output import Json, print_json, print_line, print_table, print_to_stderr
 from dashboard.integrations.cli.problems import print_problems
 from dashboard.integrations.cli.values import UNKNOWN, format_lag, format_metric, warn_if_broker_data_is_stale
 
@@ -18,7 +19,7 @@ def run(client: Client, options: Namespace) -> int:
     else:
         _print_status(queue)
         _print_problems(client, queue)
-        _print_failure_groups(client, queue)
+        _print_failure_groups(client, queue, path)
     warn_if_broker_data_is_stale(client, broker_id)
     return 0
 
@@ -48,10 +49,12 @@ def _print_problems(client: Client, queue: Json) -> None:
         print_problems(client, problems)
 
 
-def _print_failure_groups(client: Client, queue: Json) -> None:
+def _print_failure_groups(client: Client, queue: Json, path: str) -> None:
     """List the groups among the messages that a replay takes by default."""
     filters = {"broker": queue["broker_id"], "vhost": queue["vhost"], "queue": queue["name"]}
     if groups := client.get_all_pages("/failure-groups", archived=queue["collected"] is not None, **filters):
         rows = [(group["key"], f"{group['count']:,}", group["source_queue"], group["title"]) for group in groups]
         print_line()
         print_table(("GROUP", "MESSAGES", "FAILED IN", "FAILURE"), rows, numeric=["MESSAGES"])
+    elif queue["is_dlq"] and queue["figures"]["ready"]:
+        print_to_stderr(f"No failure groups to show. To group the messages, run: {COMMAND} api -X POST {path[1:]}/scan")

@@ -30,6 +30,7 @@ _FIELDS: Final = (
 )
 _FINISHED: Final = frozenset({"done", "failed", "cancelled"})
 _REPORT_EVERY_S: Final = 10.0
+_EMPTY_GROUP: Final = "No message is in that failure group. The `queue` command lists the keys."
 _COUNTS: Final = (
     "sent",
     "in_doubt",
@@ -58,7 +59,7 @@ def run(client: Client, options: Namespace) -> int:
     if options.to_broker is not None:
         body["to_broker_id"] = client.find_broker_id(options.to_broker)
     if options.dry_run:
-        return _print_dry_run(client.post("/replays", body | {"dry_run": True}))
+        return _print_dry_run(client.post("/replays", body | {"dry_run": True}), has_group=bool(options.group))
     if options.confirmation:
         body["confirmation"] = options.confirmation
     started = client.post("/replays", body)
@@ -77,7 +78,7 @@ def run(client: Client, options: Namespace) -> int:
     print_json({name: replay["counts"][name] for name in _COUNTS} | {"outcome": outcome}, indent=None)
     lines = _describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
     if options.group and outcome == "empty":
-        lines.append("No message is in that failure group. The `queue` command lists the keys.")
+        lines.append(_EMPTY_GROUP)
     for line in lines:
         print_to_stderr(line)
     # The default chose the archive, although the queue has newer messages.
@@ -85,7 +86,7 @@ def run(client: Client, options: Namespace) -> int:
     return int(bool(lines) or is_partial or (options.wait is not None and outcome not in {"succeeded", "empty"}))
 
 
-def _print_dry_run(report: Json) -> int:
+def _print_dry_run(report: Json, *, has_group: bool) -> int:
     if report["needs_policy"]:
         report["why"] = f"No messages were read, because that requires a temporary policy. {ALLOW_POLICY_HINT}"
     print_json(report, indent=None)
@@ -93,7 +94,9 @@ def _print_dry_run(report: Json) -> int:
         print_to_stderr(line)
     if note := report["collected_note"]:
         print_to_stderr(note)
-    return int(bool(report["why"] or report["stay"] or report["full"]))
+    if is_unknown := has_group and not (report["chosen"] or report["why"] or report["stay"]):
+        print_to_stderr(_EMPTY_GROUP)
+    return int(bool(report["why"] or report["stay"] or report["full"] or is_unknown))
 
 
 def _build_request_fields(options: Namespace) -> Json:

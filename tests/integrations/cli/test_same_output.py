@@ -8,11 +8,13 @@ import pytest
 
 from brokers.findings.models import Occurrence
 from brokers.messages.jobs.archive.archiving import archive_messages
+from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry
 from dashboard.integrations.cli.arguments import PARSERS
 from tests.messages.pages.conftest import build_failed_properties
 from tests.messages.replays.conftest import shop, watched_broker, worker
 from tests.problems.support import get_problem_statuses, queue_without_consumers, store_poll
+from tests.support.builders import snapshot_queue
 from tests.support.waiting import wait_until
 
 __all__ = ["shop", "watched_broker", "worker"]
@@ -124,17 +126,20 @@ def test_a_deploy_is_marked(terminal):
 def test_a_failure_group_is_replayed_by_the_key_in_its_row(terminal, watched_broker, vhost, shop, worker):
     place = ("shop", vhost, "dead")
     shop.dead_letter([b"0", b"1", b"2"], build_failed_properties)
-    store_poll(queue_without_consumers(vhost, "dead", 3), broker=watched_broker)
+    detail = QueueDetail(type="classic", dead_letters_of=("work",), dead_letter_sources=1)
+    store_poll(snapshot_queue(vhost, "dead", detail=detail, ready=3, consumers=0), broker=watched_broker)
     terminal.run_locally("messages", "peek", *place)  # marks the messages as redelivered
     assert len(terminal.run_both("messages", "peek", *place)[1].splitlines()) == 3
-    assert terminal.run_locally("api", f"brokers/shop/queues/{vhost}/dead/scan", "-X", "POST")[0] == 0
+    hint = terminal.run_locally("queue", *place)[2].partition(" api ")[2].splitlines()[0]
+    assert terminal.run_locally("api", *hint.split())[0] == 0
     wait_until(lambda: "GROUP" in terminal.run_locally("queue", *place)[1], 60, "the scan has groups")
     large, small = (row.split()[0] for row in terminal.run_both("queue", *place)[1].splitlines()[-2:])
 
     for run in (terminal.run_locally, terminal.run_remotely):
         assert json.loads(run("replay", *place, "--group", small, "--dry-run")[1])["chosen"] == 1
-        status, _, error = run("replay", *place, "--group", "typo")
-        assert (status, "No message is in that failure group" in error) == (1, True)
+        for options in ([], ["--dry-run"]):
+            status, _, error = run("replay", *place, "--group", "typo", *options)
+            assert (status, "No message is in that failure group" in error) == (1, True)
     local = terminal.run_locally("replay", *place, "--group", small)
     assert (local[0], shop.bodies("work")) == (0, [b"2"])
     remote = terminal.run_remotely("replay", *place, "--group", large)
