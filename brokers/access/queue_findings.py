@@ -166,7 +166,7 @@ class _VhostAudit:
         if unknown:
             actions = _describe_actions(deletable & unknown, readable & unknown)
             start = f"can also {actions}" if clauses else f"can {actions}{where}"
-            clauses.append(f"{start} whose owner is unknown: {format_name_list(sorted(unknown))}.")
+            clauses.append(f"{start} whose application is unknown: {format_name_list(sorted(unknown))}.")
         maybe_deletable, maybe_readable = self._reach[configure].undecided - own, self._reach[read].undecided - own
         if maybe_deletable or maybe_readable:
             actions = _describe_actions(maybe_deletable, maybe_readable)

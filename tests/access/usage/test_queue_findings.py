@@ -78,7 +78,7 @@ def test_finding_outlives_its_usage_data(observed):
     observe(observed, ActivityKey("billing", "shop", "get", "queue", "orders"))
     assert list_texts(*arguments) == ["billing can read or purge 1 queue of another application in shop: orders."]
     Observation.objects.all().delete()
-    assert list_texts(*arguments) == ["billing can read or purge 1 queue in shop whose owner is unknown: orders."]
+    assert list_texts(*arguments) == ["billing can read or purge 1 queue in shop whose application is unknown: orders."]
     assert list_texts(observed, "(.*)", OWN) == ["billing can delete every queue in shop."]
 
 
