@@ -22,6 +22,7 @@ def test_operator_checks_a_permission_and_filters_the_matrix(
     name = settings.SESSION_COOKIE_NAME
     context.add_cookies([{"name": name, "value": operator.cookies[name].value, "url": live_server.url}])
     page = context.new_page()
+    page.route_web_socket("**/ws/live", lambda _: None)
     page.goto(f"{live_server.url}/brokers/{shop.pk}/access")
     page.get_by_label("User", exact=True).fill("shipping")
     page.get_by_label("Operation").select_option("queue.purge")

@@ -15,6 +15,12 @@ __all__ = ["any_place", "shop"]
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(400)]
 
 
+@pytest.fixture(autouse=True)
+def accept_web_socket(page):
+    """Django's live server has no WebSocket."""
+    page.route_web_socket("**/ws/live", lambda _: None)
+
+
 def test_editor_lists_matches_while_typing(page, client, live_server, shop, monkeypatch):
     monkeypatch.setattr("dashboard.access.queries.matrix._COUNTING_S", 0)
     broker, cookie = shop.place.broker, settings.SESSION_COOKIE_NAME
@@ -52,6 +58,7 @@ def test_editor_lists_matches_while_typing(page, client, live_server, shop, monk
     dialog.get_by_label("User", exact=True).fill(shop.legacy)
     field.focus()
     expect(dialog.get_by_label("Write matches")).to_contain_text("Matches 1 of 2 queues")
+    dialog.get_by_text("Apply to multiple vhosts").click()
     dialog.get_by_label("Permissions to change").select_option("write")
     expect(matches).to_be_hidden()
 
