@@ -7,12 +7,15 @@ from tests.releases.compatibility import check_results
 from tests.releases.scenarios.program import ENVIRONMENT, connect_program
 from tests.releases.scenarios.results import read_recording
 from tests.releases.scenarios.runner import SCENARIOS, create_vhosts, run_scenarios
+from tests.support.rabbitmq.versions import parse_version
 
 RECORDING = read_recording()
 
 
 @pytest.fixture(scope="module")
 def runs(make_dashboard, any_broker):
+    if parse_version(any_broker.version) < (4,):
+        pytest.skip("The recording has the headers and arguments of RabbitMQ 4. Set WARREN_TEST_RABBITMQ=4.3.")
     server = make_dashboard(environment=ENVIRONMENT, wait=False)
     with create_vhosts(any_broker, SCENARIOS) as vhosts:
         server.wait_for()
