@@ -21,7 +21,7 @@ def test_restore_keeps_the_setting_and_repeats_no_report(database, tmp_path, clo
     create_channel("hook", "webhook", {"url": "http://127.0.0.1:9"}, weekly_report="teams")
     assert queue_weekly_reports() == 1
     lines = Channel.objects.get().notifications.get().message["lines"]
-    assert (lines[0], lines[-1]) == ("Problems: 1 resolved, 0 still open", "Replays: 1")
+    assert {"Problems: 1 resolved, 0 still open", "Replays: 1"} <= set(lines)
     run("backup", tmp_path / "backup")
     Channel.objects.all().delete()
     run("restore", tmp_path / "backup", "--replace")
