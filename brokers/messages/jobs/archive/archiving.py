@@ -71,14 +71,9 @@ def search_archive(
     messages = _filter_by_group(messages, group) if group else messages
     if not text:
         return messages
-    readers, ids = cache(load_content_reader), []
-    for row in storage.iter_loaded_messages(messages.values_list("pk", flat=True)):
-        message = read_content(row)
-        reader = readers(row.queue)
-        # Masking is slower than decoding, so it is applied only to messages that match without it.
-        is_match = reader.without_masking().read(message).contains_text(text)
-        if is_match and (not reader.has_masking_rules or reader.read(message).contains_text(text)):
-            ids.append(row.pk)
+    readers = cache(load_content_reader)
+    rows = storage.iter_loaded_messages(messages.values_list("pk", flat=True))
+    ids = [row.pk for row in rows if readers(row.queue).read(read_content(row)).contains_text(text)]
     return filter_by_ids(messages, ids)
 
 

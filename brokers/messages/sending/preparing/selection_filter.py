@@ -24,7 +24,6 @@ class ReplayFilter:
     def __init__(self, selection: MessageSelection, reader: ContentReader) -> None:
         """Create a filter that sees only masked content, so that users can't use it to guess masked values."""
         self._reader = reader
-        self._unmasked_reader = reader.without_masking()
         if selection.from_scan is not None:
             raise ValueError("A selection from a scan must be resolved to digests first.")
         self._selection = selection
@@ -48,11 +47,9 @@ class ReplayFilter:
             return True
         if chosen.digests and not self._match_digest(message):
             return False
-        # Masking is slow, so only the messages that match without it are masked.
-        if not self._matches_content(self._unmasked_reader.read(message)):
-            return False
+        # Masking only the messages that match without it would be faster, but the time would reveal masked values.
         content = self._reader.read(message)
-        if self._reader.has_masking_rules and not self._matches_content(content):
+        if not self._matches_content(content):
             return False
         return not chosen.groups or content.group_key in chosen.groups
 
