@@ -6,6 +6,7 @@ key pattern such as `orders.*`, it finds all queues that a matching message coul
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
 from brokers.rabbitmq.amqp.fields import Table
@@ -106,6 +107,14 @@ class Router:
     def exchanges(self) -> Iterable[str]:
         """The exchange names, excluding the default exchange and Warren's replay exchanges."""
         return (name for name in self._bound if name != DEFAULT_EXCHANGE and not is_replay_exchange(name))
+
+    def may_depend_on_headers(self, properties: bytes) -> bool:
+        """Return whether to decode a message's headers to route it. A vhost's headers exchanges are rarely bound."""
+        return self._has_header_bindings or b"CC" in properties
+
+    @cached_property
+    def _has_header_bindings(self) -> bool:
+        return any(bound.type == "headers" and bound.everything for bound in self._bound.values())
 
     def get_binding_keys_by_queue(self, budget: StepBudget | None = None) -> dict[str, list[Key]]:
         """Return the routing keys and key patterns that each queue's bindings accept."""

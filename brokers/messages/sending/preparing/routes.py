@@ -81,7 +81,6 @@ class Routes:
 
     def __init__(self, topology: Topology) -> None:
         self.topology = topology
-        self._reads_headers = any(topology.router.get_exchange_type(name) == "headers" for name in topology.exchanges)
         self._by_key: dict[tuple[bytes, bytes], Route] = {}
         self._by_names: dict[tuple[str, ...], Route] = {}
         self._queues: dict[str, TargetQueue] = {}
@@ -91,7 +90,7 @@ class Routes:
             # The route can be newer than the topology.
             queue = outgoing.destination.queue
             return self.get_route_to_queues([queue] if queue in self.topology.queues else [])
-        if self._reads_headers and outgoing.exchange:
+        if outgoing.exchange and self.topology.router.may_depend_on_headers(outgoing.properties):
             try:
                 return self._compute_route(outgoing, decode_headers(outgoing.properties) or ())
             except CodecError:

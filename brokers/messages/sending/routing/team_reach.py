@@ -29,7 +29,6 @@ class TeamReach:
         self._team_ids = team_ids
         self._router = topology.router
         self._paths = MessagePaths(topology)
-        self._reads_headers = any(self._router.get_exchange_type(name) == "headers" for name in topology.exchanges)
         self._check_owners = lru_cache(maxsize=1024)(self._find_foreign_owner)
         self._recheck_at = 0.0
 
@@ -39,8 +38,8 @@ class TeamReach:
             self._check_owners.cache_clear()
             self._recheck_at = clock.monotonic() + _RECHECK_S
         try:
-            has_more_keys = b"CC" in properties or b"x-cc" in properties
-            headers = decode_headers(properties) or () if has_more_keys or self._reads_headers else ()
+            needs_headers = b"x-cc" in properties or self._router.may_depend_on_headers(properties)
+            headers = decode_headers(properties) or () if needs_headers else ()
             expires = get_text_property(properties, "expiration") is not None
         except CodecError:
             return _UNKNOWN_ROUTE
