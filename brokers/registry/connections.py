@@ -2,6 +2,7 @@
 
 import threading
 from dataclasses import dataclass, field, replace
+from functools import partial
 from ipaddress import ip_address
 
 from brokers.core.by_broker import BrokerCache
@@ -12,10 +13,12 @@ from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.http.deadline_sockets import resolve_host
 from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Overview
 from brokers.rabbitmq.prometheus.hosted_metrics import create_prometheus_client
 from brokers.rabbitmq.prometheus.incremental_parser import ParsersByUrl
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import ReadCache
 from brokers.registry.services import get_broker_endpoint
 from brokers.registry.unreachable_address import get_unreachable_status
 
@@ -23,6 +26,7 @@ from brokers.registry.unreachable_address import get_unreachable_status
 POLL_LIMITS = Limits(connect=2.5, read=3.5, total=3.7)
 # The DNS timeout for checking whether a broker is on this machine. On timeout, the broker counts as remote.
 _RESOLVING_S = 0.5
+_OVERVIEW_S = 2.0
 LIST_LIMITS = Limits(connect=2.5, read=15.0, total=19.0)
 
 
@@ -59,6 +63,7 @@ class BrokerClients:
 
 _clients: BrokerCache[BrokerClients] = BrokerCache(end=BrokerClients.close)
 _lock = threading.Lock()
+_overviews = ReadCache[Overview](fresh_s=lambda _: _OVERVIEW_S, keep_s=lambda _: _OVERVIEW_S)
 
 
 def get_http_clients(broker: Broker) -> BrokerClients:
@@ -110,10 +115,18 @@ def get_amqp_address(broker: Broker, vhost: str, node: str | None = None) -> Add
     The credentials are those of the management user if one is configured, or else those of the monitoring user. Raises
     BrokerError.
     """
+    endpoint = get_http_clients_or_raise(broker).endpoint
+    return find_amqp_address(endpoint, partial(get_recent_overview, broker), vhost, node)
+
+
+def get_recent_overview(broker: Broker) -> Overview:
+    """Return the broker's version, listeners and settings. Raises BrokerError.
+
+    RabbitMQ adds up all queues for each such request, so it is cached for less time than a node needs to restart.
+    """
     clients = get_http_clients_or_raise(broker)
-    return find_amqp_address(
-        clients.endpoint, Management(clients.endpoint, client=clients.patient).fetch_overview, vhost, node
-    )
+    fetch = Management(clients.endpoint, client=clients.patient).fetch_overview
+    return _overviews.get(broker, fetch, clients.instead).value
 
 
 def get_http_clients_or_raise(broker: Broker) -> BrokerClients:

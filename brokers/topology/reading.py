@@ -15,7 +15,7 @@ from brokers.rabbitmq.policies import policy
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.rabbitmq.routing.simulation import Router
 from brokers.rabbitmq.versions import parse_major_minor_version
-from brokers.registry.connections import get_management_user_client
+from brokers.registry.connections import get_management_user_client, get_recent_overview
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import Entry, ReadCache
 
@@ -118,7 +118,7 @@ def fetch_topology(broker: Broker, vhost: str) -> Topology:
         exchanges = {exchange.name: exchange for exchange in management.list_exchanges(vhost)}
         policies = {rule.name: rule for rule in management.list_policies(vhost)}
         operator_policies = tuple(management.list_operator_policies(vhost))
-        version = management.fetch_overview().rabbitmq_version or ""
+        version = get_recent_overview(broker).rabbitmq_version or ""
     return Topology(queues, exchanges, tuple(bindings.result()), policies, operator_policies, version, clock.now_ms())
 
 

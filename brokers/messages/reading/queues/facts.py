@@ -33,7 +33,7 @@ from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.rabbitmq.versions import parse_major_minor_version
-from brokers.registry.connections import get_http_clients, get_management_user_client
+from brokers.registry.connections import get_http_clients, get_management_user_client, get_recent_overview
 from brokers.registry.details import NodeDetail, QueueDetail, decode_queue_detail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.topology.reading import fetch_topology
@@ -105,7 +105,7 @@ def fetch_reported_queue_info(
 
     `sibling` is a queue in the same vhost that was just fetched. Reusing its policies saves three requests.
     """
-    overview = sibling.overview if sibling else _get_api_as_monitoring_user(broker).fetch_overview()
+    overview = sibling.overview if sibling else get_recent_overview(broker)
     management, reported = fetch_as_either_user(broker, lambda api: _fetch_queue(api, vhost, queue))
     policies = sibling.policies if sibling else VhostPolicies.fetch(management, vhost, _get_version(overview))
     applied = None
@@ -190,7 +190,7 @@ def get_api_as_management_user(broker: Broker) -> Management:
 
 def fetch_broker_version(broker: Broker) -> str:
     """Return the broker's version, or an empty string if it reports none. Raises BrokerError."""
-    return _get_version(get_api_as_management_user(broker).fetch_overview())
+    return _get_version(get_recent_overview(broker))
 
 
 def fetch_management_user_tags(broker: Broker) -> frozenset[str]:
