@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
+from itertools import islice
 
-from django.db.models import Case, Exists, OuterRef, Q, Value, When
+from django.db.models import Case, Exists, OuterRef, Value, When
 
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.findings.faults import parse_failure_group_id
@@ -41,11 +42,13 @@ class Failure:
 
 
 class FailureReader:
-    """Reads the failures of one page's problems, checking each scan only once."""
+    """Reads the failures of one page's problems, loading each vhost's groups and checking each scan only once."""
 
     def __init__(self, rights: Rights) -> None:
         self._rights = rights
         self._is_readable = cache(_is_readable)
+        self._load_groups = cache(_load_groups)
+        self._decrypt_summary = cache(_decrypt_summary)
 
     def list_failures(self, problems: Sequence[Problem], since_ms: int) -> tuple[Failure, ...]:
         """Return the failure groups of a problem or a queue's incident: current before old, and new before known."""
@@ -55,21 +58,15 @@ class FailureReader:
         includes_known = may_peek and any(map(is_failing_work, problems))
         if first.status is ProblemStatus.RESOLVED or not (new_ids or includes_known):
             return ()
-        place = {"broker_id": first.fault.broker_id, "vhost": first.fault.vhost}
-        is_collected = Exists(get_collected_queues().filter(**place, queue=OuterRef("queue")))
-        kind = Case(When(is_collected, then=Value(ScanKind.ARCHIVE.value)), default=Value(ScanKind.PEEK.value))
-        scans = get_usable_scans().filter(**place, kind=kind)
-        rows = ScanGroup.objects.filter(scan__in=scans, count__gt=0).select_related("scan", "group")
-        rows = rows.order_by("-count", "pk")
         start_ms = since_ms - _LEAD_MS
-        recent = Q(last_failure_s__gte=start_ms // 1000) | Q(growth__gt=0, scan__scanned_ms__gte=start_ms)
-        recent |= Q(last_failure_s=None, found_ms__gte=start_ms)
-        new = rows.filter(group__in=new_ids)
-        found = list(new.filter(recent))
+        groups = self._load_groups(first.fault.broker_id, first.fault.vhost)
+        new = [one for one in groups if one.group_id in new_ids]
+        found = [one for one in new if _is_recent(one, start_ms)]
         if includes_known:
-            known = rows.filter(recent, group__silence=None).exclude(group__in=new_ids)
-            found += [one for one in known[:_MAX_KNOWN_GROUPS] if self._belongs_to(one, first.source_queue)]
-        found += new.exclude(recent)
+            known = (one for one in groups if one.group_id not in new_ids and not one.group.silenced)
+            recent = islice((one for one in known if _is_recent(one, start_ms)), _MAX_KNOWN_GROUPS)
+            found += [one for one in recent if self._belongs_to(one, first.source_queue)]
+        found += [one for one in new if not _is_recent(one, start_ms)]
         return tuple(map(self._build_failure, found))
 
     def _belongs_to(self, scanned: ScanGroup, queue: str) -> bool:
@@ -80,7 +77,7 @@ class FailureReader:
 
     def _read_summary(self, scanned: ScanGroup) -> GroupSummary | None:
         may_peek = self._rights.has_permission(Permission.PEEK, *scanned.scan.place)
-        return _decrypt_summary(scanned) if may_peek else None
+        return self._decrypt_summary(scanned) if may_peek else None
 
     def _build_failure(self, scanned: ScanGroup) -> Failure:
         scan = scanned.scan
@@ -88,6 +85,23 @@ class FailureReader:
         if summary is None or not self._is_readable(scan, scan.version):
             return Failure(scan, scanned.group.key, scanned.count)
         return Failure(scan, scanned.group.key, scanned.count, summary.title, format_exception(summary))
+
+
+def _load_groups(broker_id: int, vhost: str) -> list[ScanGroup]:
+    """Return a vhost's groups, the largest first."""
+    place = {"broker_id": broker_id, "vhost": vhost}
+    is_collected = Exists(get_collected_queues().filter(**place, queue=OuterRef("queue")))
+    kind = Case(When(is_collected, then=Value(ScanKind.ARCHIVE.value)), default=Value(ScanKind.PEEK.value))
+    rows = ScanGroup.objects.filter(scan__in=get_usable_scans().filter(**place, kind=kind), count__gt=0)
+    return list(rows.select_related("group").prefetch_related("scan").order_by("-count", "pk"))
+
+
+def _is_recent(scanned: ScanGroup, start_ms: int) -> bool:
+    if scanned.growth > 0 and (scanned.scan.scanned_ms or 0) >= start_ms:
+        return True
+    if scanned.last_failure_s is None:
+        return (scanned.found_ms or 0) >= start_ms
+    return scanned.last_failure_s >= start_ms // 1000
 
 
 def _decrypt_summary(scanned: ScanGroup) -> GroupSummary | None:
