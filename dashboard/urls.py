@@ -62,6 +62,7 @@ _routes: list[URLPattern | URLResolver] = [
 ]
 urlpatterns = [path(f"{BASE_PATH[1:]}/", include(_routes))] if BASE_PATH else _routes
 
+handler400 = "dashboard.shell.views.errors.bad_request"
 handler403 = "dashboard.shell.views.errors.permission_denied"
 handler404 = "dashboard.shell.views.errors.not_found"
 handler500 = "dashboard.core.server_errors.respond_to_server_error"

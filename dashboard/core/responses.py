@@ -2,12 +2,16 @@
 
 from collections.abc import Iterable
 
+from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 from django.utils.http import url_has_allowed_host_and_scheme
 from django_htmx.http import HttpResponseClientRedirect
 
 CSV = "text/csv; charset=utf-8"
+
+# For error messages. Uploaded files have their own limits.
+LARGEST_REQUEST = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
 
 
 def build_download_response(content: str | bytes | Iterable[str], content_type: str, file_name: str) -> HttpResponse:

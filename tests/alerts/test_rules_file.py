@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.alerts.files import rule_import
+from brokers.alerts.files import rule_import, rules_file
 from brokers.alerts.files.import_file import read_import_file
 from brokers.alerts.files.rules_file import RulesFileError, dump_rules, read_rules
 from brokers.alerts.models import Alert, Channel, Rule
@@ -164,3 +164,11 @@ def test_reserved_label_and_impossible_rate_get_warnings():
     rate, label = list_rule_warnings(rule)
     assert "Write a realistic threshold" in rate
     assert "own value for severity." in label
+
+
+@pytest.mark.parametrize(("start", "entry"), [("", "- name: alert\n"), ("", "- a\n"), ("rules:\n", "- name: a\n")])
+def test_too_many_entries_are_refused_before_the_rest_is_parsed(monkeypatch, start: str, entry: str) -> None:
+    monkeypatch.setattr(rules_file, "MOST_RULES", 3)
+    with pytest.raises(RulesFileError, match="more than 3 rules"):
+        read_import_file(f"{start}{entry * 5}- 'a quote that never ends".encode())
+    assert len(read_rules(b"- {name: a, measure: ready, above: 1, include: [a, b, c, d]}")) == 1

@@ -7,7 +7,7 @@ from typing import Any, Final
 from brokers.alerts.files.prometheus.names import adopt_earlier_names
 from brokers.alerts.files.prometheus.result import IMPORTED, Conversion
 from brokers.alerts.files.prometheus.sources import find_rules
-from brokers.alerts.files.rules_file import RulesFileError, decode_file, read_rules
+from brokers.alerts.files.rules_file import RulesFileError, TooManyEntriesError, decode_file, read_rules
 from brokers.alerts.models import Rule
 from brokers.alerts.rules.document import RuleDocument, dump_rule_document, rule_to_document
 from brokers.core.severity import Severity
@@ -44,6 +44,8 @@ def read_import_file(data: bytes, broker: str = "") -> ImportFile:
     """Parse a file in either format, without using the database. Raises RulesFileError."""
     try:
         documents = read_rules(data)
+    except TooManyEntriesError:
+        raise
     except RulesFileError:
         if not (sources := find_rules(decode_file(data))):
             raise

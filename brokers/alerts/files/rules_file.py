@@ -40,10 +40,23 @@ class RulesFileError(Exception):
         self.problems = tuple(problems)
 
 
+class TooManyEntriesError(RulesFileError):
+    """The file is refused as soon as a list exceeds the limit, because parsing all of it can take many seconds."""
+
+
 class _Loader(QuantityLoader):
     """A YAML loader that rejects aliases, which could expand a few lines into millions of rules."""
 
+    def __init__(self, text: str, noun: str) -> None:
+        super().__init__(text)
+        self._noun = noun
+        self._root: yaml.Node | None = None
+
     def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
+        self._root = self._root or parent
+        # A list of names can be longer.
+        if index == MOST_RULES and (parent is self._root or self.check_event(yaml.MappingStartEvent)):
+            raise TooManyEntriesError([f"The file has more than {MOST_RULES:,} {self._noun}s."])
         if self.check_event(yaml.AliasEvent):
             event: Any = self.peek_event()  # type: ignore[no-untyped-call]
             raise yaml.MarkedYAMLError(problem="aliases (*name) are not supported", problem_mark=event.start_mark)
@@ -79,12 +92,10 @@ def read_documents[D: Document](data: bytes, schema: type[D], noun: str, *, exam
     """
     text = decode_file(data)
     with report_yaml_errors(text):
-        node = _Loader(text).get_single_node()
+        node = _Loader(text, noun).get_single_node()
     if node is None:
         return []
     nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
-    if len(nodes) > MOST_RULES:
-        raise RulesFileError([f"The file has more than {MOST_RULES:,} {noun}s."])
     _reject_foreign_file(nodes, schema, noun)
     return _validate_entries(text, nodes, schema, noun, example)
 
@@ -131,7 +142,7 @@ def _validate_entries[D: Document](
 ) -> list[D]:
     by_name: dict[str, D] = {}
     problems: list[str] = []
-    loader = _Loader(text)
+    loader = _Loader(text, noun)
     for node in nodes:
         line = node.start_mark.line + 1
         if not isinstance(node, yaml.MappingNode):

@@ -3,7 +3,6 @@
 from http import HTTPStatus
 from urllib.parse import urlencode
 
-from django.conf import settings
 from django.contrib import messages
 from django.core.exceptions import RequestDataTooBig
 from django.http import Http404, HttpRequest, HttpResponse
@@ -29,6 +28,7 @@ from dashboard.common.confirmations.views import (
 )
 from dashboard.core.forms.json_check import parse_headers_json
 from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.responses import LARGEST_REQUEST
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.forms.publish import PublishForm
 from dashboard.messages.queries.publish.page import (
@@ -55,8 +55,7 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     try:
         return _handle_post(request, broker, vhost)
     except RequestDataTooBig:
-        most = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
-        detail = f"This form accepts at most {most}. Publish a larger message from a file."
+        detail = f"This form accepts at most {LARGEST_REQUEST}. Publish a larger message from a file."
         if get_dialog_parent_url(request):
             status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
             return render(request, "messages/publish_too_large.html", {"error": detail}, status=status)

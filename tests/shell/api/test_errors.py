@@ -83,7 +83,10 @@ def test_json_of_the_wrong_shape_returns_422(admin: Api, body: bytes) -> None:
 
 
 def test_oversized_or_deeply_nested_body_is_rejected(admin: Api) -> None:
-    assert admin.call("POST", "/brokers", b'{"name": "' + b"x" * 3_000_000 + b'"}').status_code in {400, 413}
+    answer = admin.call("POST", "/brokers", b'{"name": "' + b"x" * 3_000_000 + b'"}')
+    assert (answer.status_code, check_problem(answer)["detail"]) == (413, "The request is larger than 2.5 MiB.")
+    page = admin.client.post("/account/sign-in", {"username": "x" * 3_000_000})
+    assert (page.status_code, "larger than 2.5 MiB" in page.text) == (413, True)
     assert admin.call("POST", "/brokers", b"[" * 200_000).status_code == 400
 
 
