@@ -9,8 +9,9 @@ from brokers.jobs.models import Job
 from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, MessageSelection, ReplaySpec, ScanSelectionReference
 from brokers.messages.ledger.watch_state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
 from brokers.messages.sending.watch.check import check_targets
-from brokers.messages.sending.watch.protection import TRIAL, FailureWindow, TargetFlow
+from brokers.messages.sending.watch.protection import TRIAL, Evidence, FailureWindow, TargetFlow
 from brokers.messages.sending.watch.replay_outcome import get_replay_result
+from brokers.rabbitmq.management.statistics_lag import STATS_LAG_S
 from tests.support.cases import all_cases
 
 GROUP = MessageSelection(from_scan=ScanSelectionReference(1, 1, 450))
@@ -100,9 +101,17 @@ def test_flow_never_overestimates_a_consumer_with_late_statistics(speeds, prefet
         reported, acks = stats.pop(0)
         flow.record_sample(QueueSample(flow.sent - done - unacked, 1, reported, prefetch=prefetch), acks, now)
         assert flow.processed <= done
-        assert flow.sent + flow.count_allowed_by_successes(done, now) == TRIAL
+        assert {flow.sent + flow.count_allowed_by_successes(done, now, one) for one in Evidence} == {TRIAL}
         flow.sent += max(0, flow.count_allowed_by_backlog(100, now))
         assert prefetch is None or flow.sent - done <= 100 + prefetch
+
+
+def test_missing_acks_stop_a_replay_that_is_paced_by_live_counts():
+    flow = TargetFlow(sent=3000)
+    flow.record_sample(QueueSample(0, 1, prefetch=10), 0, 100)
+    assert flow.count_allowed_by_successes(0, 101, Evidence.ACKS) < 0
+    assert flow.count_allowed_by_successes(0, 101, Evidence.LIVE) > 0
+    assert flow.count_allowed_by_successes(0, 100 + STATS_LAG_S, Evidence.LIVE) < 0
 
 
 def test_standing_backlog_does_not_starve_a_replay():

@@ -1,14 +1,17 @@
 """A protected replay pauses for a broken consumer, and keeps pace with a slow one."""
 
+from dataclasses import replace
+
 import pika
 import pytest
 
 from brokers.jobs.services import resume_job
 from brokers.messages.ledger.spec import Target
-from brokers.messages.sending.watch import monitor
+from brokers.messages.sending.watch import monitor, protection
 from brokers.messages.sending.watch.queues import QueueMeter
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from tests.brokers.messages.test_replay_failures import running
+from tests.support.messages.consumers import is_consumer_listed
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 from tests.support.messages.outcomes import Application, check_result, expire_numbers
 from tests.support.waiting import wait_until
@@ -29,7 +32,7 @@ def test_replay_to_a_broken_consumer_pauses_early(broker, vhost, kind, prefetch,
         shop.wait("dead", 20_000, 60)
     record_property("sent", application.rejected)
     assert (job.state, "too many messages are failing" in job.detail) == ("paused", True)
-    assert application.rejected == job.counts["sent"] < 1000
+    assert application.rejected == job.counts["sent"] <= 300
     assert check_result(job).has_failures
     shop.close()
 
@@ -39,11 +42,25 @@ def test_consumer_that_breaks_midway_pauses_the_replay_until_it_is_fixed(shop, w
     with Application(shop, lambda number: number >= 3000, prefetch=10) as application:
         job = replay(watched_broker, vhost, **PROTECTED)
         shop.wait("dead", 3000)
-        assert (job.state, application.rejected < 1000) == ("paused", True)
+        assert (job.state, application.rejected <= 750) == ("paused", True)
         application.fails = lambda _: False
         assert run_job_inline(resume_job(job.pk)).state == "done"
         wait_until(lambda: len(application.processed) == 6000 - application.rejected, 30, "the rest is processed")
     assert sorted([*application.processed.elements(), *map(int, shop.bodies("dead"))]) == list(range(6000))
+
+
+def test_replay_needs_no_acks_from_the_statistics_if_rejections_would_show(
+    shop, watched_broker, any_broker, vhost, monkeypatch
+):
+    fetch_sample = QueueMeter.fetch_sample
+    monkeypatch.setattr(QueueMeter, "fetch_sample", lambda *a, **k: replace(fetch_sample(*a, **k), acks=0))
+    monkeypatch.setattr(protection, "STATS_LAG_S", 600)
+    monkeypatch.setattr(monitor, "MAX_STALL_S", 15.0)
+    expire_numbers(shop, 2000)
+    with Application(shop, prefetch=10):
+        wait_until(lambda: is_consumer_listed(any_broker, vhost, "work"), 30, "the statistics show the prefetch")
+        job = replay(watched_broker, vhost, **PROTECTED)
+    assert (job.state, job.counts["sent"]) == ("done", 2000)
 
 
 def test_a_few_failures_do_not_pause_the_replay(shop, watched_broker, vhost):
@@ -85,17 +102,31 @@ def test_replay_pauses_if_the_consumer_is_stuck(shop, watched_broker, vhost, mon
     shop.channel.basic_qos(prefetch_count=1)
     shop.channel.basic_consume("work", lambda *_: None)
     job = replay(watched_broker, vhost, **PROTECTED)
-    assert (job.state, shop.count("work"), shop.count("dead")) == ("paused", 499, 200)
+    assert (job.state, shop.count("work"), shop.count("dead")) == ("paused", 299, 400)
     assert "haven’t been acked" in job.detail
 
 
-def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, vhost, monkeypatch):
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        {},
+        # No binding takes the messages' key.
+        {"x-dead-letter-exchange": "amq.direct"},
+        {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "full"},
+        {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "expiring"},
+    ],
+)
+def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, any_broker, vhost, monkeypatch, arguments):
     monkeypatch.setattr(monitor, "MAX_STALL_S", 15.0)
-    shop.channel.queue_declare("lossy", durable=True)
+    for name, limit in (("full", {"x-max-length": 1}), ("expiring", {"x-message-ttl": 0})):
+        shop.channel.queue_declare(name, durable=True, arguments=limit)
+        shop.channel.queue_bind(name, "amq.direct")
+    shop.channel.queue_declare("lossy", durable=True, arguments=arguments)
     expire_numbers(shop, 2000)
     with Application(shop, lambda _: True, queue="lossy", prefetch=10) as application:
+        wait_until(lambda: is_consumer_listed(any_broker, vhost, "lossy"), 30, "the statistics show the prefetch")
         job = replay(watched_broker, vhost, **PROTECTED | {"target": Target("queue", queue="lossy")})
-    assert (job.state, application.rejected, shop.count("dead")) == ("paused", 500, 1500)
+    assert (job.state, application.rejected, shop.count("dead")) == ("paused", 300, 1700)
 
 
 def test_failed_measurement_does_not_disable_protection(shop, watched_broker, vhost, monkeypatch):
@@ -110,4 +141,4 @@ def test_failed_measurement_does_not_disable_protection(shop, watched_broker, vh
     with Application(shop, lambda _: True) as application:
         job = replay(watched_broker, vhost, **PROTECTED)
         shop.wait("dead", 2000)
-    assert (job.state, job.counts["in_doubt"], 0 < application.rejected <= 500) == ("paused", 0, True)
+    assert (job.state, job.counts["in_doubt"], 0 < application.rejected <= 300) == ("paused", 0, True)

@@ -8,13 +8,13 @@ from typing import Final
 
 from brokers.core import clock
 from brokers.messages.ledger.watch_state import Watch
-from brokers.messages.sending.watch.protection import TRIAL, FailureWindow
+from brokers.messages.sending.watch.protection import WINDOW, FailureWindow
 
 # A retry may still succeed, and retry queues also hold ordinary delayed messages.
 _RETRY_WEIGHT: Final = 1 / 3
 # Collecting identifies an arrival within this time if it is keeping up.
 _COLLECTED_WITHIN_MS: Final = 3000
-# An estimate covers this time or `TRIAL` messages, so that a burst of unrelated failures can't hide later ones.
+# An estimate covers this time or `WINDOW` messages, so that a burst of unrelated failures can't hide later ones.
 _ESTIMATE_S: Final = 15
 _MIN_BASELINE_S: Final = 10
 _MAX_BASELINE_S: Final = 60
@@ -116,7 +116,7 @@ class FailureRate:
 
     def _estimate_unrelated(self) -> int:
         rate = self._unrelated_per_s
-        recent = min(rate * (clock.monotonic() - self._measured_at), max(TRIAL, rate * _ESTIMATE_S))
+        recent = min(rate * (clock.monotonic() - self._measured_at), max(WINDOW, rate * _ESTIMATE_S))
         return self._explained + int(recent)
 
     def _count_weighted(self, unrelated: int) -> int:

@@ -22,8 +22,9 @@ from brokers.messages.sending.watch.collecting import follow_collecting, request
 from brokers.messages.sending.watch.crash_loss import can_lose_dead_letters
 from brokers.messages.sending.watch.failure_rate import FailureRate
 from brokers.messages.sending.watch.failure_routes import FailureRoutes
-from brokers.messages.sending.watch.protection import MAX_STALL_S, TargetFlow
+from brokers.messages.sending.watch.protection import MAX_STALL_S, Evidence, TargetFlow
 from brokers.messages.sending.watch.queues import QueueMeter, count_removed_messages
+from brokers.messages.sending.watch.rejections import RejectionRoutes
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.rabbitmq.routing.keys import BudgetSpentError
 from brokers.registry.models import Broker
@@ -79,6 +80,9 @@ class ReplayMonitor:
         # After each batch: the job's number of sent messages, and each target's share of them.
         self._sent_marks: deque[tuple[int, dict[str, int]]] = deque()
         self._fails_late = False
+        self._rejections = RejectionRoutes()
+        # The failure queues whose last count was live, and from which nobody else takes messages.
+        self._counted_live: set[str] = set()
         self._acks_before: dict[str, int] = {}
         self._follow_at = self._allowed_at = self._measure_at = clock.monotonic()
         self._interval_s = _MIN_INTERVAL_S
@@ -86,6 +90,7 @@ class ReplayMonitor:
     def begin_pass(self, topology: Topology, read: SourceRead | None) -> None:
         """Prepare for a pass, before any message is removed. `read` is None for a replay from the archive."""
         self._topology, self._read = topology, read if self.is_local else None
+        self._rejections.use_topology(topology)
         self._allowed_at, self.must_stop = clock.monotonic(), False
         queues = self._watch.failure_queues
         self._source_queue = FailureQueue(clock.now_ms(), read.depth, read.depth) if read and self.is_local else None
@@ -132,6 +137,8 @@ class ReplayMonitor:
     def record_sent(self, messages: Sequence[ReplayMessage]) -> None:
         """Record messages that the broker has confirmed."""
         self._sent += len(messages)
+        if self._spec.pause_on_failures:
+            self._rejections.add(messages)
         counts: Counter[str] = Counter()
         for route, count in Counter(message.route for message in messages).items():
             if route is not None and not route.queues:
@@ -159,11 +166,13 @@ class ReplayMonitor:
         if not spec.is_protected or not self._flows:
             return spec.max_backlog or sys.maxsize
         is_due = now >= self._measure_at
+        delivered = self._delivered
         if is_due:
             self._measure()
         allowed, slowest = min((self._count_allowed_for(name, now), name) for name in self._flows)
         if is_due:
-            self._interval_s = _MIN_INTERVAL_S if allowed >= _FAST else min(2 * self._interval_s, _MAX_INTERVAL_S)
+            is_fast = max(allowed, self._delivered - delivered) >= _FAST
+            self._interval_s = _MIN_INTERVAL_S if is_fast else min(2 * self._interval_s, _MAX_INTERVAL_S)
             # Spend at most half the time measuring.
             self._measure_at = clock.monotonic() + max(self._interval_s, clock.monotonic() - now)
         is_in_doubt = self._is_waiting_for_evidence()
@@ -360,6 +369,7 @@ class ReplayMonitor:
     def _measure(self) -> None:
         watch, meter = self._watch, self.meter
         self._follow_collecting()
+        self._counted_live.clear()
         try:
             samples = {name: meter.fetch_sample(name) for name in watch.targets}
             self._fails_late = count_retrying_messages(watch, meter.fetch_sample_between_writes)
@@ -405,6 +415,9 @@ class ReplayMonitor:
             # Count deliveries first, so that none is counted as ready too.
             read = self._read.count_deliveries()
             counts = self.meter.fetch_live_counts(name)
+            # One consumer is the replay's own.
+            if counts and counts[1] <= 1:
+                self._counted_live.add(name)
             return counts[0] + read + removed if counts else 0
         if self._watch.failure_queues[name].is_collecting:
             # The statistics would include messages that have been collected since.
@@ -415,6 +428,8 @@ class ReplayMonitor:
         is_early = clock.now_ms() - self._watch.failure_queues[name].since_ms < STATS_LAG_MS
         if sample is None or (is_early and not sample.is_live):
             return 0
+        if sample.is_live and not (sample.consumers or sample.is_polled):
+            self._counted_live.add(name)
         return sample.ready + removed
 
     def _count_allowed_for(self, queue: str, now: float) -> int:
@@ -428,8 +443,13 @@ class ReplayMonitor:
         if self._spec.pause_on_failures:
             # Failures aren't counted per target, so each target bears its share.
             failures = self._rate.count_failures_and_retries() * flow.sent // self._sent
-            limits.append(flow.count_allowed_by_successes(failures, now, fails_late=self._fails_late))
+            limits.append(flow.count_allowed_by_successes(failures, now, self._get_evidence(queue)))
         return min(limits)
+
+    def _get_evidence(self, queue: str) -> Evidence:
+        if self._fails_late:
+            return Evidence.STATISTICS
+        return Evidence.LIVE if self._rejections.end_in(queue, self._counted_live) else Evidence.ACKS
 
     def _has_too_many_failures(self) -> bool:
         return self._spec.pause_on_failures and self._rate.is_too_high(self._delivered)

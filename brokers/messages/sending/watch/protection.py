@@ -3,6 +3,7 @@
 import math
 from collections import deque
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Final
 
 from brokers.messages.ledger.spec import FAILURE_PERCENT
@@ -12,15 +13,29 @@ from brokers.rabbitmq.management.statistics_lag import STATS_LAG_S
 # A replay that can't send for this long pauses, to release the messages and the worker that it holds.
 MAX_STALL_S: Final = 300.0
 # This many messages may be sent before any is known to be processed. Each success then allows `_GROWTH` more.
-TRIAL: Final = 500
+TRIAL: Final = 300
 _GROWTH: Final = 9
+# The failure rate covers about this many recent messages.
+WINDOW: Final = 500
 # Each message that vanished without an ack cancels this many successes.
 _LOSS_WEIGHT: Final = 100 // FAILURE_PERCENT - 1
 # A message counts as a success only after this time, because its failure takes a moment to show.
 _SETTLE_S: Final = 1.0
+_LIVE_SETTLE_S: Final = 0.1
 _MIN_FAILURES: Final = 10
 # Consumers that were here this recently may only be restarting.
 _RESTART_S: Final = 30.0
+
+
+class Evidence(Enum):
+    """What shows that a message which has left its queue hasn't failed."""
+
+    # Each rejection would show at once in a dead-letter queue's count. Missing acks are then only a brake.
+    LIVE = auto()
+    # A rejection might be dropped, so only an ack is proof.
+    ACKS = auto()
+    # Even the failures show only in the statistics.
+    STATISTICS = auto()
 
 
 @dataclass(slots=True)
@@ -79,10 +94,13 @@ class TargetFlow:
         held = recent if self.prefetch is None else self.prefetch
         return min(self.delivered, self.processed + held) + limit - self.sent
 
-    def count_allowed_by_successes(self, failures: int, now: float, *, fails_late: bool = False) -> int:
-        """Return how many more messages the successes justify. `fails_late`: only the statistics show failures."""
-        settled = self._get_processed_at(now - (STATS_LAG_S if fails_late else _SETTLE_S))
-        successes = min(settled - failures, self.acks + self._uncounted)
+    def count_allowed_by_successes(self, failures: int, now: float, evidence: Evidence = Evidence.ACKS) -> int:
+        """Return how many more messages the successes justify."""
+        if evidence is Evidence.LIVE and self.prefetch is not None:
+            successes = self._get_processed_at(now - _LIVE_SETTLE_S) - failures
+        else:
+            settled = self._get_processed_at(now - (STATS_LAG_S if evidence is Evidence.STATISTICS else _SETTLE_S))
+            successes = min(settled - failures, self.acks + self._uncounted)
         lost = max(0, self.count_missing_acks(now) - self._uncounted - failures)
         return TRIAL + _GROWTH * max(0, successes - _LOSS_WEIGHT * lost) - self.sent
 
@@ -123,7 +141,7 @@ class FailureWindow:
         return delivered > 0 and failures - self._failures >= max(_MIN_FAILURES, recent * FAILURE_PERCENT / 100)
 
     def advance(self, processed: int, failures: int) -> None:
-        if processed - self._delivered >= TRIAL:
+        if processed - self._delivered >= WINDOW:
             self._delivered, self._failures = processed, failures
 
     def forget_unrelated(self, failures: int) -> None:
