@@ -27,7 +27,6 @@ _PACKAGES = {
         "live_tap",
         "masking_cost",
         "protected_peek",
-        "protocol_pace",
         "replays_pace",
     ),
     "monitoring": (
