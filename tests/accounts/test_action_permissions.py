@@ -28,7 +28,7 @@ SCOPES = {
 BOOKKEEPING = {"accounts_auditentry", "accounts_apitoken", "django_session", "problems_detectorrecord"}
 # MCP tools, a tap's event stream, forms and bulk actions report a refusal in their text instead of the status.
 REFUSAL = re.compile(
-    r"requires the \w+ role|one row that you have permission to change|limited to (?:your|a) team’s queues"
+    r"requires the \w+ role|one row that you have permission to change|(?:limited to|of) (?:your|a) team’s queues"
 )
 # These need a real broker to refuse a team's member. See tests/teams/test_team_routes.py.
 CHECKS_ROUTE_FIRST = re.compile(r"publish(/file)?$")
