@@ -20,7 +20,7 @@ from benchmarks.messages.replays_pace.movers import Shovel, Warren
 from benchmarks.messages.replays_pace.scene import set_scene
 from benchmarks.support import cpu
 from benchmarks.support.baseline import add_against_argument, list_checkouts
-from benchmarks.support.isolation import working_folder
+from benchmarks.support.isolation import set_up_django, working_folder
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.rabbitmq.versions import VERSIONS
@@ -50,6 +50,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> None:
     with working_folder("warren-pace-") as folder, ExitStack() as stack:
+        # The AMQP 1.0 test client imports models.
+        set_up_django(folder, "CRITICAL")
         broker = stack.enter_context(run_own_broker(VERSIONS[-1], folder / "rabbitmq", plugins=["rabbitmq_shovel"]))
         warrens = _start_warrens(stack, broker, folder, options)
         shovels = {f"{protocol} shovel": Shovel(broker, protocol) for protocol in ("local", "amqp091")}
@@ -78,7 +80,7 @@ def _start_warrens(
         urls = (f"{broker.management_url}#pace",)
         server = start_dashboard(folder / f"data-{number}", brokers=urls, environment=settings, root=root)
         stack.callback(server.stop)
-        warrens[label] = Warren(server, postgres.postmaster() if postgres else None)
+        warrens[label] = Warren(server, postgres.postmaster if postgres else None)
     return warrens
 
 
