@@ -55,6 +55,7 @@ _PACKAGES = {
     ),
 }
 MODULES = {name: f"benchmarks.{package}.{name}" for package, names in _PACKAGES.items() for name in names}
+MODULES["features"] = "benchmarks.features"
 
 
 def main() -> None:
