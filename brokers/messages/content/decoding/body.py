@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from enum import StrEnum
 from functools import lru_cache
+from itertools import chain
 from typing import Any, Final
 
 import msgspec
@@ -21,7 +22,6 @@ from brokers.messages.content.decoding.values import (
     TOO_DEEP,
     TOO_LARGE,
     TOO_MANY,
-    DecodeBudget,
     DecodeError,
     encode_json,
     is_plain_text,
@@ -38,6 +38,7 @@ _SEPARATORS: Final = re.compile(r"[\s,;:]+")
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]")
 _JSON_STRINGS: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 _DOCUMENT_START: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*+(?:[\[{][\[\]{,\s]*+"|<[?A-Za-z][\w:.-]*+[\s>])')
+_CONTAINERS: Final = frozenset({dict, list})
 _TEXT_SAMPLE: Final = 4096
 _EXECUTABLE: Final = {
     "python-serialize": "Python pickle",
@@ -223,7 +224,7 @@ def _read_json(data: bytes) -> Body:
     except RecursionError as error:
         raise DecodeError(TOO_DEEP) from error
     if data.count(b"[") + data.count(b"{") > MAX_DEPTH:
-        _check_nesting_depth(value, DecodeBudget(), 0)
+        _check_nesting_depth(value)
     return Body(BodyForm.JSON, data, value)
 
 
@@ -232,8 +233,10 @@ def _estimate_json_value_count(data: bytes) -> int:
     return max(strings // 2, structure.count(b",") + structure.count(b"[") + structure.count(b"{"))
 
 
-def _check_nesting_depth(value: Any, budget: DecodeBudget, depth: int) -> None:
-    if isinstance(value, dict | list):
-        budget.spend(0, depth)
-        for member in value.values() if isinstance(value, dict) else value:
-            _check_nesting_depth(member, budget, depth + 1)
+def _check_nesting_depth(value: Any) -> None:
+    level = [value] if type(value) in _CONTAINERS else []
+    for _ in range(MAX_DEPTH + 1):
+        members = chain.from_iterable(one.values() if type(one) is dict else one for one in level)
+        if not (level := [member for member in members if type(member) in _CONTAINERS]):
+            return
+    raise DecodeError(TOO_DEEP)

@@ -22,9 +22,13 @@ _BODY_COST, _VALUE_COST = 400, 40
 _NO_HINTS, _NO_DECODERS = BodyHints(), Decoders((), {})
 
 
+def looks_like_base64(text: str) -> bool:
+    return (not len(text) % 4 or "\n" in text) and _BASE64.fullmatch(text) is not None
+
+
 def decode_base64(text: str, *, allow_binary: bool = False) -> bytes | None:
     """Decode a string that is text or compressed data in Base64. Other bytes are likely an ID or an ordinary word."""
-    if (len(text) % 4 and "\n" not in text) or not _BASE64.fullmatch(text):
+    if not looks_like_base64(text):
         return None
     try:
         data = base64.b64decode(text)

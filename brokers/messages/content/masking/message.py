@@ -72,19 +72,20 @@ def mask_message(message: RawMessage, body: Body, rules: Rules) -> MaskedMessage
 
 
 def _mask_all_parts(message: RawMessage, body: Body, rules: Rules) -> MaskedMessage:
-    masker, unreadable = ValueMasker(rules), 0
+    masker, unreadable, encoded = ValueMasker(rules), 0, message.properties
     try:
-        properties = codec.decode_properties(message.properties)
+        properties = codec.decode_properties(encoded)
     except CodecError:
-        properties = codec.Properties()
+        properties, encoded = codec.Properties(), codec.NONE
         unreadable = int(rules.hides_unreadable or has_sensitive_text(message.properties, rules))
     headers = properties.headers or ()
     named = {name: _decode_text(value) for name in _TEXT_PROPERTIES if (value := getattr(properties, name))}
+    header_values = _amqp_table_to_dicts(headers, _BROKER_HEADERS)
     value, routing_key, masked_named, masked_headers = masker.mask_parts(
         (_get_body_value(body, rules), rules.paths),
         (_decode_text(message.routing_key), ()),
         (named, _get_masking_paths_for_message_part(rules, "properties")),
-        (_amqp_table_to_dicts(headers, _BROKER_HEADERS), _list_header_paths(rules, properties)),
+        (header_values, _list_header_paths(rules, properties)),
     )
     masked_body = _build_masked_body(body, value, rules, message.body)
     count = masker.count + unreadable
@@ -97,15 +98,16 @@ def _mask_all_parts(message: RawMessage, body: Body, rules: Rules) -> MaskedMess
         for (name, old), new in zip(named.items(), masked_named.values(), strict=True)
         if new != old
     }
-    if headers:
+    if headers and masked_headers != header_values:
         changes["headers"] = _rebuild_amqp_table(headers, masked_headers, _BROKER_HEADERS)
     data = message.body
     if masked_body is not body:
         data = MASK.encode() if masked_body.form is BodyForm.HIDDEN else masked_body.data
         changes |= _get_content_type_and_encoding(masked_body, properties)
     key = message.routing_key if routing_key == _decode_text(message.routing_key) else _encode_short_string(routing_key)
-    masked = RawMessage(message.exchange, key, _encode_masked_properties(replace(properties, **changes)), data)
-    return MaskedMessage(masked, masked_body, count)
+    if properties.amqp10 is not None or any(getattr(properties, name) != new for name, new in changes.items()):
+        encoded = _encode_masked_properties(replace(properties, **changes))
+    return MaskedMessage(RawMessage(message.exchange, key, encoded, data), masked_body, count)
 
 
 def _encode_masked_properties(properties: codec.Properties) -> bytes:

@@ -92,6 +92,7 @@ class Rules:
         self._names = NamePatterns(names) if names else None
         self._name_hint = NameHint([*names, *self._last_names])
         self._cached_match = lru_cache(maxsize=8192)(self._matches_field_name)
+        self.is_plain_field = lru_cache(maxsize=8192)(self._is_plain_field)
         self.should_mask_name_in = lru_cache(maxsize=8192)(self._matches_nested_name)
 
     def should_mask_field(self, name: str) -> bool:
@@ -111,6 +112,10 @@ class Rules:
     def matches_whole_name(self, name: str) -> bool:
         """Return whether a rule matches all of a name in plain text, and not only words inside it."""
         return normalize_field_name(name) in self._last_names or bool(self._names and self._names.matches_whole(name))
+
+    def _is_plain_field(self, name: str) -> bool:
+        """Return whether a field is neither sensitive by its name, nor possibly the value in a name/value pair."""
+        return not self.should_mask_field(name) and "val" not in name.lower()
 
     def _matches_nested_name(self, parent: str) -> bool:
         """A bare `name` is anyone's, so the `name` in `customer` or `customers` counts as `customer_name`."""

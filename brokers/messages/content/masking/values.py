@@ -9,8 +9,11 @@ import re
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import reduce
+from operator import is_, or_
 from typing import Any, Final
 
+from brokers.core.text.field_names import MAX_NAME
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.decoding.values import (
     Binary,
@@ -26,13 +29,14 @@ from brokers.messages.content.masking.coverage import (
     list_readable_texts,
     must_hide_body,
 )
-from brokers.messages.content.masking.detectors import DETECTORS
+from brokers.messages.content.masking.detectors import DETECTORS, list_hinted_detectors
 from brokers.messages.content.masking.embedded import (
     QUOTED_BASE64,
     WRAPPED_BODIES,
     EmbeddedReader,
     decode_base64,
     decode_quoted_base64,
+    looks_like_base64,
 )
 from brokers.messages.content.masking.pairs import (
     SplitObject,
@@ -95,20 +99,28 @@ class ValueMasker:
         self._embedding_depth = 0
         self._has_base64_fields = False
         self._spans: dict[str, list[Span]] = {}
+        # The texts of the part that is being read.
         self._texts: dict[str, None] = {}
         self._parts: list[Any] = []
 
     def mask_parts(self, *parts: tuple[Any, tuple[Path, ...]]) -> list[Any]:
-        """Return masked copies of a message's parts, such as its body and headers. Each comes with its path rules."""
+        """Return a message's masked parts, such as its body and headers. Each comes with its path rules."""
         self._parts += [value for value, _ in parts]
-        values = [self.mask_fields(value, paths) for value, paths in parts]
-        masked = self._compute_masked_strings()
-        if not masked and not self._has_base64_fields:
-            return values
-        return [self._replace_strings_with_masked_versions(value, masked) for value in values]
+        values, texts = [], []
+        for value, paths in parts:
+            self._texts = {}
+            values.append(self.mask_fields(value, paths))
+            texts.append(self._texts)
+        masked = self._compute_masked_strings(list(reduce(or_, texts)))
+        return [
+            self._replace_strings_with_masked_versions(value, masked)
+            if self._has_base64_fields or not masked.keys().isdisjoint(own_texts.keys())
+            else value
+            for value, own_texts in zip(values, texts, strict=True)
+        ]
 
     def mask_fields(self, value: Any, paths: tuple[Path, ...]) -> Any:
-        """Return a copy of `value` with its sensitive fields masked.
+        """Return `value` with its sensitive fields masked. Only the containers that change are copied.
 
         A field is sensitive if its name matches a rule, or if it is at one of the `paths`, which are relative to
         `value`.
@@ -118,54 +130,67 @@ class ValueMasker:
         if isinstance(value, str):
             return self._mask_string(value, paths)
         if isinstance(value, dict):
-            return self._mask_object(value, paths, find_sensitive_value_keys(value, self._rules))
+            return self._mask_object(value, paths)
         if isinstance(value, list):
             return self._mask_list(value, paths)
         if text := _scalar_to_text(value):
             self._texts[text] = None
         return value
 
-    def _mask_object(self, fields: dict[str, Any], paths: tuple[Path, ...], pair_values: Container[str]) -> Any:
-        result, rules = {}, self._rules
+    def _mask_object(
+        self, fields: dict[str, Any], paths: tuple[Path, ...], pair_values: Container[str] | None = None
+    ) -> dict[str, Any]:
+        result, texts, is_plain_field = fields, self._texts, self._rules.is_plain_field
         for key, member in fields.items():
-            is_new, self._texts[key] = key not in self._texts, None
-            inside = paths and get_masking_paths_inside_field(paths, key)
-            is_sensitive = rules.should_mask_field(key) if type(key) is str else self._is_sensitive_key(key)
-            if type(key) is Binary and rules.hides_unreadable:
-                self._spans[key] = [(0, len(key))]
-            if key in pair_values or () in inside or is_sensitive:
-                # Matching the words of a name is slow only the first time.
-                self._effort.spend(8 if is_new else 0)
-                result[key] = self._mask_whole_value(
-                    member, is_guess=bool(self._embedding_depth) and isinstance(key, UnknownField)
-                )
-            elif isinstance(member, str):
-                result[key] = self._mask_string(
-                    member, inside, is_body=key in WRAPPED_BODIES and WRAPPED_BODIES[key] in fields
-                )
-            elif type(member) is int:
-                result[key], self._texts[str(member)] = member, None
-            elif isinstance(member, dict | list) and rules.should_mask_name_in(key[-_MAX_PARENT_NAME:]):
-                result[key] = self.mask_fields(member, (*inside, ("name",)))
-            else:
-                result[key] = self.mask_fields(member, inside)
+            # Most of a large message is plain numbers and words, which only the second pass can mask.
+            if not paths and type(key) is str and len(key) <= MAX_NAME and is_plain_field(key):
+                kind = type(member)
+                if kind is int or kind is Decimal:
+                    texts[key] = texts[str(member)] = None
+                    continue
+                if kind is str and '"' not in member and not looks_like_base64(member):
+                    texts[key] = texts[member] = None
+                    continue
+            elif pair_values is None:
+                pair_values = find_sensitive_value_keys(fields, self._rules)
+            masked = self._mask_member(fields, key, paths, is_secret=key in (pair_values or ()))
+            if masked is not member:
+                result = dict(fields) if result is fields else result
+                result[key] = masked
         return result
+
+    def _mask_member(self, fields: dict[str, Any], key: str, paths: tuple[Path, ...], *, is_secret: bool) -> Any:
+        rules, member = self._rules, fields[key]
+        is_new, self._texts[key] = key not in self._texts, None
+        if type(key) is Binary and rules.hides_unreadable:
+            self._spans[key] = [(0, len(key))]
+        inside = paths and get_masking_paths_inside_field(paths, key)
+        if is_secret or () in inside or self._is_sensitive_key(key):
+            # Matching the words of a name is slow only the first time.
+            self._effort.spend(8 if is_new else 0)
+            is_guess = bool(self._embedding_depth) and isinstance(key, UnknownField)
+            return self._mask_whole_value(member, is_guess=is_guess)
+        if isinstance(member, str):
+            return self._mask_string(member, inside, is_body=key in WRAPPED_BODIES and WRAPPED_BODIES[key] in fields)
+        if isinstance(member, dict | list) and rules.should_mask_name_in(key[-_MAX_PARENT_NAME:]):
+            inside = (*inside, ("name",))
+        return self.mask_fields(member, inside)
 
     def _mask_list(self, items: list[Any], paths: tuple[Path, ...]) -> list[Any]:
         result, is_object = [], isinstance(items, SplitObject)
         has_pairs = items and type(items[0]) is list and is_list_of_pairs(items)
-        pair_values: Container[str] = ()
+        pair_values = None
         if is_object:
             pair_values = find_sensitive_value_keys({key: item[key] for item in items for key in item}, self._rules)
         for index, item in enumerate(items):
             inside = paths and get_masking_paths_inside_array_item(paths, index)
             if has_pairs and is_sensitive_name(item[0], self._rules):
                 inside = (*inside, (1,))
-            if is_object and () not in inside:
+            if type(item) is dict and () not in inside:
                 result.append(item and self._mask_object(item, inside, pair_values))
             else:
                 result.append(self.mask_fields(item, inside))
-        return result
+        return items if all(map(is_, result, items, strict=True)) else result
 
     def _mask_string(self, text: str, paths: tuple[Path, ...], *, is_body: bool = False) -> Any:
         hides_unreadable = self._rules.hides_unreadable
@@ -241,17 +266,16 @@ class ValueMasker:
         if data := decode_base64(text, allow_binary=isinstance(value, Binary)):
             self._secrets.add(data[:_MAX_REMEMBERED_BYTES].decode(errors="replace"), is_guess=True)
 
-    def _compute_masked_strings(self) -> dict[str, tuple[str, int]]:
+    def _compute_masked_strings(self, texts: list[str]) -> dict[str, tuple[str, int]]:
         """Mask the sensitive data in each string of the message.
 
         Return {original string: (masked string, number of replacements)} for the strings that changed.
         """
-        spans, texts = self._spans, list(self._texts)
-        for text in texts:
-            if ":" in text or "=" in text or "<" in text:
-                for start, end in find_sensitive_field_values(text, self._rules, self._effort):
-                    spans.setdefault(text, []).append((start, end))
-                    self._remember_secret_from_text(text[start:end])
+        spans = self._spans
+        for text in [text for text in texts if ":" in text or "=" in text or "<" in text]:
+            for start, end in find_sensitive_field_values(text, self._rules, self._effort):
+                spans.setdefault(text, []).append((start, end))
+                self._remember_secret_from_text(text[start:end])
         # Most texts match no pattern, so each pattern is tried on all texts at once first.
         joined = "\0".join(texts)
         for text, span in self._find_detector_matches(texts, joined):
@@ -266,7 +290,7 @@ class ValueMasker:
 
     def _find_detector_matches(self, texts: list[str], joined: str) -> Iterator[tuple[str, Span]]:
         cards = CardContext(self._parts)
-        for detector in self._rules.detectors:
+        for detector in filter(self._rules.detectors.__contains__, list_hinted_detectors(joined)):
             for text in _find_texts_with_match(detector.hint, texts, joined):
                 for span in find_detector_matches(text, detector, self._effort):
                     if detector is not DETECTORS["card"] or cards.is_card_number(text, *span):
