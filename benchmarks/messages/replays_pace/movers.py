@@ -67,6 +67,7 @@ class Warren:
         wait_until(lambda: self._api.get(f"{self.server.url}/api/v1{_QUEUE}").ok, 120, "Warren lists the queue")
         for taken in range(0, to_archive, _MOST_ARCHIVED):
             self._call("POST", f"{_QUEUE}/messages/take", count=min(_MOST_ARCHIVED, to_archive - taken))
+        wait_until(self._is_idle, 300, "Warren has indexed the archive")
 
     def start(self) -> None:
         source = {"broker_id": 1, "vhost": VHOST, "queue": "dead", "inbox": self._from_archive}
@@ -87,6 +88,9 @@ class Warren:
             self._call("POST", f"{self._replay}/cancel")
         else:
             assert self._call("GET", f"{self._replay}/undo")["copies"] == replay["counts"]["sent"]
+        # Otherwise, Warren would index the copies during the next run, whoever moves its messages.
+        self._call("POST", f"{self._replay}/erase", expected_messages=replay["counts"]["sent"])
+        wait_until(self._is_idle, 300, "Warren is idle")
 
     def read_cpu_s(self) -> float:
         for root in map(psutil.Process, filter(None, [self.server.process.pid, self.database_pid])):
@@ -94,6 +98,11 @@ class Warren:
                 with suppress(psutil.NoSuchProcess):
                     self._cpu_s[process.pid] = sum(process.cpu_times()[:2])
         return sum(self._cpu_s.values())
+
+    def _is_idle(self) -> bool:
+        before = self.read_cpu_s()
+        time.sleep(1.5)
+        return self.read_cpu_s() - before < 0.3
 
     def _call(self, method: str, path: str, **body: object) -> Any:
         response = self._api.request(method, f"{self.server.url}/api/v1{path}", json=body or None, timeout=600)
