@@ -4,6 +4,7 @@
 import { formatChartTime } from "./time.js";
 import { findGaps, toPercent } from "./values.js";
 import { duration } from "../core/duration.js";
+import { waitForPaint } from "../core/page.js";
 
 const MARKS_ID = "chart-marks";
 const SVG = "http://www.w3.org/2000/svg";
@@ -54,7 +55,7 @@ export function watchMarks(onChange, signal) {
 function fetchMarksOnChange(element, onChange, signal) {
   const url = new URL(element.dataset.url, location.href);
   url.searchParams.set("part", "markers");
-  let pending = Promise.resolve();
+  let pending = waitForPaint();
   let retry = 0;
 
   async function load() {

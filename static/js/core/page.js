@@ -12,6 +12,11 @@ export function onPage(start) {
   start(lifetime.signal);
 }
 
+/** Resolve once the page is on the screen. Until then, a request would slow down drawing on a small machine. */
+export function waitForPaint() {
+  return new Promise((resolve) => (document.hidden ? resolve() : requestAnimationFrame(() => setTimeout(resolve))));
+}
+
 /** End the current page's requests, timers and listeners. Its content stays visible. */
 export const endPage = () => lifetime.abort();
 

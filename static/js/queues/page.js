@@ -2,10 +2,8 @@
 // visible, and whenever the page is redrawn.
 
 import { merge } from "../core/merge.js";
-import { onPage } from "../core/page.js";
+import { onPage, waitForPaint } from "../core/page.js";
 import { showLatestCells } from "../shell/live/live.js";
-
-const waitForPaint = () => new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
 
 const TIMEOUT_MS = 15_000;
 const RETRY_MS = 5000;
@@ -14,7 +12,7 @@ const findPlaceholder = () => document.querySelector('[data-deferred][data-key="
 
 /** Replace the placeholders, unless a refresh has done that meanwhile. */
 async function loadRest(url, signal) {
-  if (!document.hidden) await waitForPaint();
+  await waitForPaint();
   const timeout = AbortSignal.timeout(TIMEOUT_MS);
   const response = await fetch(url, { headers: { "HX-Request": "true" }, signal: timeout, cache: "no-store" });
   if (!response.ok) throw new Error(`${response.status}`);

@@ -9,7 +9,7 @@
 
 import { basePath } from "../../core/base_path.js";
 import { isPageInUse } from "../../core/edited_forms.js";
-import { getPageSignal, onPage } from "../../core/page.js";
+import { getPageSignal, onPage, waitForPaint } from "../../core/page.js";
 import { setClock } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
 import { SHORT_TIMEOUT_S, SubscriptionHealth, computeBackoffMs } from "./health.js";
@@ -63,8 +63,14 @@ const findByWireName = (sub) => [...subscriptions.values()].find(({ name }) => g
 /** Subscribe to a topic. Returns a handle for changing the parameters and unsubscribing. */
 export function subscribe(topic, params = {}, handlers = {}, name = `s${subscriptions.size + 1}-${Date.now()}`) {
   const health = new SubscriptionHealth();
-  subscriptions.set(name, { name, topic, params, handlers, health, view: emptyView(), element: null });
-  send(buildSubscribe(name, topic, params));
+  const subscription = { name, topic, params, handlers, health, view: emptyView(), element: null };
+  subscriptions.set(name, subscription);
+  // A socket that has yet to open subscribes by itself.
+  if (socket?.readyState === WebSocket.OPEN) {
+    waitForPaint().then(() => {
+      if (subscriptions.get(name) === subscription) send(buildSubscribe(name, topic, subscription.params));
+    });
+  }
   connect();
   return {
     name,
