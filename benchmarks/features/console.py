@@ -16,7 +16,7 @@ from tests.support.warren.dashboard_server import ADMIN, DashboardServer, sign_i
 
 BROKER: Final = "main"
 # A feature that is faster than this is timed again, because a first call also loads code.
-_REPEAT_UNDER_S: Final = 1.5
+_REPEAT_UNDER_S: Final = 3
 _LONGEST_S: Final = 900
 
 
@@ -44,6 +44,8 @@ class Console:
         self._token = server.token()
         self._api = server.api(self._token)
         self._browser = sign_in(server)
+        # An installed Warren has compiled modules.
+        server.environment.pop("PYTHONDONTWRITEBYTECODE", None)
         self._pids = server.child_pids() | {"broker": broker_pid}
 
     def call(self, method: str, path: str, body: object = None) -> Any:
@@ -68,7 +70,7 @@ class Console:
             f"gateway {path}", lambda: _check(requests.request("POST" if body else "GET", url, **options)).content
         )
 
-    def time_tool(self, name: str, **arguments: object) -> None:
+    def time_tool(self, name: str, /, **arguments: object) -> None:
         call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": name, "arguments": arguments}}
 
         def call_tool() -> bytes:

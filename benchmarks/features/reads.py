@@ -17,6 +17,8 @@ _NOT_PAGES: Final = ("/static", "/manual", "/account/sign-out", "/api", "/rabbit
 _VIEWS: Final = frozenset({"tab", "view", "format", "show", "part"})
 _IGNORED: Final = frozenset({"order", "sort", "next", "back", "from", "to", "range", "page"})
 _MOST_VARIANTS: Final = 4
+# The optional parameters that a route needs here, by its last segment.
+_OPTIONAL: Final = {"series": ("vhost", "name")}
 
 
 def time_pages(console: Console, installation: Installation) -> None:
@@ -44,7 +46,9 @@ def time_pages(console: Console, installation: Installation) -> None:
             continue
         seen.add(name)
         variants[route] += 1
-        paths += [urljoin(path, html.unescape(link)) for link in _LINK.findall(console.time_page(name, path))]
+        # A form's URL needs its fields.
+        page = re.sub("<form[^>]*>", "", console.time_page(name, path))
+        paths += [urljoin(path, html.unescape(link)) for link in _LINK.findall(page)]
 
 
 def _name_page(path: str) -> str:
@@ -68,17 +72,19 @@ def time_api_routes(console: Console, installation: Installation) -> None:
         "kind": "queue",
         "measure": "ready",
         "operation": "connect",
-        "masked": "true",
     }
     routes = console.call("GET", "/openapi.json")["paths"]
     gets = {route.removeprefix("/api/v1"): methods["get"] for route, methods in routes.items() if "get" in methods}
     for route, operation in gets.items():
         parameters = operation.get("parameters", [])
         names = [one["name"] for one in parameters if one["in"] == "query" and one.get("required")]
-        names += [one["name"] for one in parameters if one["name"] == "masked"]
+        names += _OPTIONAL.get(route.rpartition("/")[2], ())
         path = re.sub(r"{(\w+)}", lambda match: str(values.get(match[1], 1)), route)
         name = f"GET {re.sub(r'{[^}]+}', '*', route)}"
-        console.time_api(name, f"{path}?{urlencode({one: values[one] for one in names})}")
+        query = {one: values[one] for one in names}
+        # Before 2.0, an export was masked without being asked.
+        query |= {one["name"]: "true" for one in parameters if one["name"] == "masked"}
+        console.time_api(name, f"{path}?{urlencode(query)}")
         if "*" in name and console.failures.get(name, "").startswith("404"):
             del console.failures[name]
     for name, path in {
@@ -130,7 +136,6 @@ def time_commands(console: Console, installation: Installation) -> None:
         f"definitions import {BROKER} definitions.json",
         f"access apply {BROKER} access.yaml --check",
         f"access findings --broker {BROKER}",
-        f"messages export {queue} --masked --count {installation.dead_letters}",
     ):
         console.time_command(line)
     for line in (
