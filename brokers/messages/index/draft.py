@@ -113,7 +113,7 @@ class DraftBuilder:
     def _store_new_messages(self) -> list[segments.Position]:
         """A followed queue adds a few messages with each read, so those go into the last segment."""
         scan = self._scan
-        if len(self._new) < segments.SEGMENT_MESSAGES:
+        if len(self._new) < segments.SEGMENT_MESSAGES and self._new_bytes < segments.SEGMENT_BYTES:
             last = store.get_peeked_segments(scan.pk).filter(job_id=None).order_by("pk").values_list("pk").last()
             if last and (positions := segments.extend_segment(last[0], self._new)):
                 return positions

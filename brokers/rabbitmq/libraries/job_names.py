@@ -7,6 +7,8 @@ import re
 from functools import lru_cache
 from typing import Final
 
+import re2
+
 from brokers.rabbitmq.libraries.base import Message, get_text
 
 HEADERS: Final = (
@@ -28,7 +30,7 @@ _FIELDS: Final = {
     **{name: set[str]() for name in ("task_name", "taskName", "job_name", "jobName", "job_type", "jobType")},
 }
 # Most bodies have none of these fields, and aren't worth parsing. `type` is too common to tell.
-_HAS_FIELD: Final = re.compile(rb'"(?:%b|specversion)"\s*:' % "|".join(_FIELDS.keys() - {"type"}).encode())
+_HAS_FIELD: Final = re2.compile(rb'"(?:%b|specversion)"\s*:' % "|".join(_FIELDS.keys() - {"type"}).encode())
 _LARGEST_BODY: Final = 1 << 20
 # Text, email addresses, URLs and file paths don't match.
 _NAME: Final = re.compile(r"(?!.*://)(?:[^\W\d]|\\)[\w.:\\/+$-]{0,199}")

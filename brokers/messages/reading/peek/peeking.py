@@ -71,7 +71,9 @@ def peek_queue(
                 repeated[message.digest] -= 1
             elif each:
                 passed_on[message.digest] += 1
-                each(replace(message, position=next(positions)))
+                # A copy would compute its digest again.
+                position = next(positions)
+                each(message if position == message.position else replace(message, position=position))
 
         add = pass_on if each else None
         # Lock the queue before planning, because other peeks and their guard policies change the facts.
