@@ -13,7 +13,7 @@ from brokers.rabbitmq.permissions.expression import Engine, match_expression
 
 # The syntax that PCRE 8, PCRE2 and Python treat identically: literals, dots, groups and plain classes. At most two
 # quantifiers are allowed, and none on a group, so that matching can't hit the broker's limit.
-_ATOM: Final = r"(?:[\w /:@#,=&%~<>!;\"'-]|\\[.^$*+?|()\[\]{}/:@#-]|\.|\[[A-Za-z0-9_][A-Za-z0-9_.]*-?\])"
+_ATOM: Final = r"(?:[\w /:@#,=&%~<>!;\"'-]|\\[.^$*+?|()\[\]{}/:@#-]|\.|\[\.\]|\[[A-Za-z0-9_][A-Za-z0-9_.]*-?\])"
 _SIMPLE: Final = re.compile(rf"(?:{_ATOM}[*+?]?(?![*+?{{])|[\^$|)](?![*+?{{])|\((?![*+?{{]))*", re.ASCII)
 _TWO: Final = re.compile(r"(?<!\\)[*+?].*(?<!\\)[*+?].*(?<!\\)[*+?]")
 _LONGEST: Final = 500
