@@ -1,5 +1,6 @@
 """The base class of the commands that call the API, for when they run on Warren's machine."""
 
+import gc
 import sys
 from argparse import Namespace
 from contextlib import closing, redirect_stderr, redirect_stdout
@@ -30,6 +31,11 @@ class ApiCommand(WarrenCommand):
 
         with use_database():
             require_usable_keys()
+        # As in `CommandRunner`: the routes are most of what a command imports.
+        gc.disable()
+        import_module(settings.ROOT_URLCONF)
+        gc.freeze()
+        gc.enable()
         with closing(LocalClient(get_url_of_running_instance(settings.WARREN_DATA_DIR))) as client:
             status: int = import_module(f"dashboard.integrations.cli.{self.name}").run(client, options)
         return status
