@@ -8,7 +8,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
 
 from brokers.access.records import Key, RecordKind, Records
 from brokers.core.text.field_errors import describe_pydantic_error
-from brokers.core.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
+from brokers.core.text.yaml_errors import locate_yaml_error, prepare_yaml
 from brokers.core.text_encoding import FileError, decode_text, format_line_and_column, parse_json
 from brokers.core.units.quantities import parse_whole_quantity
 
@@ -114,7 +114,7 @@ def read_access_file(data: bytes) -> AccessFile:
     if len(data) > MAX_BYTES:
         raise FileError(f"The file is larger than {MAX_BYTES // 1_000_000} MB. Split it by vhost.")
     text = decode_text(data)
-    fields = parse_json(text) if text.lstrip().startswith("{") else _parse_yaml(replace_no_break_spaces(text))
+    fields = parse_json(text) if text.lstrip().startswith("{") else _parse_yaml(prepare_yaml(text))
     if not isinstance(fields, dict) or not (fields.get("users") or fields.get("vhosts")):
         raise FileError("The file has no `users` or `vhosts`. Run `warren access export` for an example.")
     try:

@@ -11,7 +11,7 @@ from brokers.access.files.definitions import SECTIONS
 from brokers.access.files.documents import RENDER_FIRST, DocumentReader
 from brokers.access.files.nodes import Budget, Node, parse_yaml
 from brokers.access.files.tables import read_table
-from brokers.core.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
+from brokers.core.text.yaml_errors import locate_yaml_error, prepare_yaml
 from brokers.core.text_encoding import FileError, decode_text, format_line_and_column, parse_json
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.permissions.decision import AccessDecision
@@ -114,7 +114,7 @@ def _parse(text: str, budget: Budget) -> list[Any]:
     if len(text) > _LARGEST_YAML:
         raise FileError(f"Only JSON files and tables can be larger than {_LARGEST_YAML // 1_000_000} MB.")
     try:
-        return parse_yaml(replace_no_break_spaces(text), budget)
+        return parse_yaml(prepare_yaml(text), budget)
     except (yaml.MarkedYAMLError, yaml.reader.ReaderError) as error:
         position, cause = locate_yaml_error(text, error)
         raise FileError(f"Invalid YAML at {format_line_and_column(text, position)}: {cause}.") from None

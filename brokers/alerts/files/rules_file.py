@@ -12,7 +12,7 @@ from pydantic.fields import FieldInfo
 from brokers.alerts.models import Rule
 from brokers.alerts.rules.document import RuleDocument, dump_rule_document, rule_to_document
 from brokers.core.text.field_errors import describe_pydantic_error
-from brokers.core.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
+from brokers.core.text.yaml_errors import locate_yaml_error, prepare_yaml
 from brokers.core.text_encoding import FileError, decode_text, format_line_and_column
 from brokers.core.units.yaml_numbers import QuantityLoader
 
@@ -105,7 +105,7 @@ def decode_file(data: bytes) -> str:
     if len(data) > LARGEST:
         raise RulesFileError([f"The file is larger than {LARGEST // 1_000_000} MB."])
     try:
-        return replace_no_break_spaces(decode_text(data))
+        return prepare_yaml(decode_text(data))
     except FileError as error:
         raise RulesFileError([str(error)]) from None
 

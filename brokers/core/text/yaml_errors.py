@@ -8,6 +8,9 @@ from typing import Final
 
 import yaml
 
+from brokers.core.text_encoding import FileError
+
+_MOST_ITEMS: Final = 250_000
 # Text copied from web pages can contain no-break spaces, which YAML doesn't treat as whitespace. They are replaced in
 # indentation and after a dash or colon.
 _NO_BREAK: Final = re.compile("[\u00a0\u2007\u202f]")
@@ -38,7 +41,10 @@ _CAUSES: Final = (
 )
 
 
-def replace_no_break_spaces(text: str) -> str:
+def prepare_yaml(text: str) -> str:
+    """Replace no-break spaces. Raises FileError if the file has so many values that parsing would take minutes."""
+    if text.count("\n") + text.count(",") - text.count(",\n") > _MOST_ITEMS:
+        raise FileError(f"The file has more than {_MOST_ITEMS:,} lines and list items.")
     return _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), text)
 
 

@@ -108,6 +108,7 @@ ERRORS = {
     '{"users": [{"name": "a", "password_hash": "hunter2"}]}': "users: Enter a mapping",
     "users:\n  {{ name }}:": "begins with {",
     "users: " + "[" * 5_000: "nested too deeply",
+    "users: [" + "a," * 250_001 + "]": "more than 250,000 lines and list items",
     ROW: "vhosts › shop › permissions › app › read: Required.",
     f"{ROW}        read:": "read: Enter text.",
     f"{ROW}        read: null": "read: Enter text.",
