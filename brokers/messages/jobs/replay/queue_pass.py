@@ -22,7 +22,7 @@ from brokers.messages.reading.queues.disk_write import DiskWriteWait, SourceWrit
 from brokers.messages.sending.loop.intake import ReplayLimits
 from brokers.messages.sending.loop.mover import PASS_AT_MOST_S, MessageMover
 from brokers.messages.sending.watch.crash_loss import can_lose_dead_letters
-from brokers.messages.sending.watch.monitor import SourceRead
+from brokers.messages.sending.watch.failure_levels import SourceRead
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 from brokers.rabbitmq.errors import BrokerError

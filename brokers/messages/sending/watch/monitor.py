@@ -3,27 +3,25 @@
 import logging
 import sys
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import dataclass
 from itertools import starmap
 
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content.source.paths import MessagePaths
-from brokers.messages.followed.give_way import suspend_auto_scans
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import report_stall
-from brokers.messages.ledger.watch_state import STATS_LAG_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
+from brokers.messages.ledger.watch_state import WatchedTarget, load_watch, serialize_watch
 from brokers.messages.sending.batch import ReplayMessage
 from brokers.messages.sending.preparing.routes import Route
 from brokers.messages.sending.watch.check import check_failure_queues, count_retrying_messages
-from brokers.messages.sending.watch.collecting import follow_collecting, request_unread_messages
 from brokers.messages.sending.watch.crash_loss import can_lose_dead_letters
+from brokers.messages.sending.watch.failure_levels import FailureLevels, SourceRead
 from brokers.messages.sending.watch.failure_rate import FailureRate
 from brokers.messages.sending.watch.failure_routes import FailureRoutes
 from brokers.messages.sending.watch.protection import MAX_STALL_S, Evidence, TargetFlow
-from brokers.messages.sending.watch.queues import QueueMeter, count_removed_messages
+from brokers.messages.sending.watch.queues import QueueMeter
 from brokers.messages.sending.watch.rejections import RejectionRoutes
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.rabbitmq.routing.keys import BudgetSpentError
@@ -38,21 +36,8 @@ _EXPLAIN_STALL_S = 7.0
 _MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.5
 _FAST = 50
 _IMMEDIATE_FAILURES_MS = 1500
-_COLLECTING_INTERVAL_S = 0.5
 _MEASURING = "Messages are reaching the dead-letter queue. Warren is checking whether they come from this replay."
 _UNMEASURED = "Warren could not query a target queue or its dead-letter queue."
-
-
-@dataclass(frozen=True, slots=True)
-class SourceRead:
-    """A pass over the source queue: its depth at the start, and a function that counts the deliveries since.
-
-    Up to `max_redeliveries` of the messages may have been sent already, and restored by a crash.
-    """
-
-    depth: int
-    count_deliveries: Callable[[], int]
-    max_redeliveries: int
 
 
 class ReplayMonitor:
@@ -67,10 +52,7 @@ class ReplayMonitor:
         self.is_local = (target.pk, spec.target_vhost) == (running.job.broker_id, spec.vhost)
         self._topology = Topology({}, {}, ())
         self._routes: set[Route | None] = {None}
-        self._read: SourceRead | None = None
-        # The source queue at the start of the pass. It is watched only if it can receive failures.
-        self._source_queue: FailureQueue | None = None
-        self._removed: dict[str, int] = {}
+        self._levels = FailureLevels(running.job.pk, spec.queue, self._watch.failure_queues, self.meter)
         self._flows: defaultdict[str, TargetFlow] = defaultdict(TargetFlow)
         self._rate = FailureRate(self._watch)
         # Whether the last peek left the failures unexplained, and whether a baseline is being measured instead.
@@ -81,22 +63,16 @@ class ReplayMonitor:
         self._sent_marks: deque[tuple[int, dict[str, int]]] = deque()
         self._fails_late = False
         self._rejections = RejectionRoutes()
-        # The failure queues whose last count was live, and from which nobody else takes messages.
-        self._counted_live: set[str] = set()
         self._acks_before: dict[str, int] = {}
-        self._follow_at = self._allowed_at = self._measure_at = clock.monotonic()
+        self._allowed_at = self._measure_at = clock.monotonic()
         self._interval_s = _MIN_INTERVAL_S
 
     def begin_pass(self, topology: Topology, read: SourceRead | None) -> None:
         """Prepare for a pass, before any message is removed. `read` is None for a replay from the archive."""
-        self._topology, self._read = topology, read if self.is_local else None
+        self._topology = topology
         self._rejections.use_topology(topology)
         self._allowed_at, self.must_stop = clock.monotonic(), False
-        queues = self._watch.failure_queues
-        self._source_queue = FailureQueue(clock.now_ms(), read.depth, read.depth) if read and self.is_local else None
-        self._count_removed_messages()
-        if self._read and self._spec.queue in queues:
-            self._discount_restored_messages(self._read)
+        self._levels.begin_pass(read if self.is_local else None)
         if self._spec.is_protected and self._watch.targets and not self._sent:
             # Leave out everything that happened before the replay was resumed.
             self._measure()
@@ -119,8 +95,8 @@ class ReplayMonitor:
             return
         may_return = self.is_local and any(map(self._may_fail_into_source, messages))
         try:
-            if may_return and self._source_queue:
-                self._add_failure_queue(self._spec.queue)
+            if may_return and self._levels.source_queue:
+                self._levels.add_queue(self._spec.queue)
             names = {queue.name for route in routes if route for queue in route.queues}
             for name in sorted(names - self._watch.targets.keys()):
                 self._add_target(name, {self._spec.queue} if may_return else set())
@@ -208,8 +184,7 @@ class ReplayMonitor:
     def _identify_failures(self) -> None:
         """Peek at the failure queues. If that leaves the failures unexplained, measure the first baseline."""
         running = self._running
-        self._read = None
-        self._count_removed_messages()
+        self._levels.end_read()
         with self._rate.identifying(by_peek=True):
             check_failure_queues(self._watch, self.meter, running.job, is_running=True)
         has_baseline = self._needs_baselines
@@ -280,34 +255,6 @@ class ReplayMonitor:
             running.save_progress(counts={"came_back": self._watch.failed})
         running.save_progress(progress=serialize_watch(self._watch))
 
-    def _count_removed_messages(self) -> None:
-        for name, queue in self._watch.failure_queues.items():
-            self._removed[name] = count_removed_messages(self.meter.broker.pk, self.meter.vhost, name, queue.since_ms)
-
-    def _follow_collecting(self) -> None:
-        if clock.monotonic() < self._follow_at:
-            return
-        meter = self.meter
-        with self._rate.identifying():
-            for name, queue in self._watch.failure_queues.items():
-                if self._read and name == self._spec.queue:
-                    # Collecting waits for this job.
-                    queue.is_collecting = False
-                    continue
-                removed = follow_collecting(self._running.job.pk, meter.broker.pk, meter.vhost, name, queue)
-                if removed is not None:
-                    self._removed[name] = removed
-        self._follow_at = clock.monotonic() + _COLLECTING_INTERVAL_S
-
-    def _discount_restored_messages(self, read: SourceRead) -> None:
-        """Assume that the source queue's growth since the last count consists of originals whose acks were lost.
-
-        The pass removes or logs those, so real failures among the growth show in the first count after it.
-        """
-        name = self._spec.queue
-        growth = read.depth + self._removed[name] - self._watch.failure_queues[name].level
-        self._removed[name] -= min(max(0, growth), read.max_redeliveries)
-
     def _may_fail_into_source(self, message: ReplayMessage) -> bool:
         """Return whether a message goes back to the consumer that failed it, as opposed to being moved.
 
@@ -343,7 +290,7 @@ class ReplayMonitor:
                 if ttl_ms := self._topology.dead_letter_settings_by_queue[queue].ttl_ms:
                     watch.retry_ttls_ms[queue] = ttl_ms
         for queue in failure:
-            self._add_failure_queue(queue)
+            self._levels.add_queue(queue)
         if sample := meter.fetch_sample(name):
             watch.targets[name] = WatchedTarget(sample.acks, sample.redeliveries, sample.consumers, sample.auto_acks)
         if sample is None or failure - watch.failure_queues.keys():
@@ -355,28 +302,14 @@ class ReplayMonitor:
         sample = self.meter.fetch_sample(name)
         return sample is not None and not sample.consumers
 
-    def _add_failure_queue(self, name: str) -> None:
-        queues = self._watch.failure_queues
-        if name in queues:
-            return
-        if self._source_queue and name == self._spec.queue:
-            queues[name] = self._source_queue
-            return
-        suspend_auto_scans(self.meter.broker.pk, self.meter.vhost, name)
-        if counts := self.meter.fetch_live_counts(name):
-            queues[name] = FailureQueue(clock.now_ms(), counts[0], counts[0])
-
     def _measure(self) -> None:
         watch, meter = self._watch, self.meter
-        self._follow_collecting()
-        self._counted_live.clear()
+        self._levels.follow_collecting(self._rate)
+        self._levels.counted_live.clear()
         try:
             samples = {name: meter.fetch_sample(name) for name in watch.targets}
             self._fails_late = count_retrying_messages(watch, meter.fetch_sample_between_writes)
-            for name, queue in watch.failure_queues.items():
-                queue.level = max(queue.level, self._fetch_level(name))
-                if queue.unread:
-                    request_unread_messages(meter.broker.pk, meter.vhost, name, queue)
+            self._levels.measure()
         except BrokerError as error:
             # Without new evidence, the replay runs out of allowance and waits.
             logger.info("Replay %s could not measure its targets: %s", self._running.job.pk, error.detail)
@@ -408,30 +341,6 @@ class ReplayMonitor:
         flow = self._flows.get(queue, TargetFlow())
         return count <= min(target.acks, target.sent - flow.sent + flow.processed)
 
-    def _fetch_level(self, name: str) -> int:
-        """Return a failure queue's level, or 0 if it is unknown."""
-        removed = self._removed.get(name, 0)
-        if self._read and name == self._spec.queue:
-            # Count deliveries first, so that none is counted as ready too.
-            read = self._read.count_deliveries()
-            counts = self.meter.fetch_live_counts(name)
-            # One consumer is the replay's own.
-            if counts and counts[1] <= 1:
-                self._counted_live.add(name)
-            return counts[0] + read + removed if counts else 0
-        if self._watch.failure_queues[name].is_collecting:
-            # The statistics would include messages that have been collected since.
-            counts = self.meter.fetch_live_counts(name)
-            return counts[0] + removed if counts else 0
-        sample = self.meter.fetch_sample_between_writes(name)
-        # Early statistics can include messages that were removed before the replay.
-        is_early = clock.now_ms() - self._watch.failure_queues[name].since_ms < STATS_LAG_MS
-        if sample is None or (is_early and not sample.is_live):
-            return 0
-        if sample.is_live and not (sample.consumers or sample.is_polled):
-            self._counted_live.add(name)
-        return sample.ready + removed
-
     def _count_allowed_for(self, queue: str, now: float) -> int:
         flow = self._flows[queue]
         if flow.is_idle(now):
@@ -449,7 +358,7 @@ class ReplayMonitor:
     def _get_evidence(self, queue: str) -> Evidence:
         if self._fails_late:
             return Evidence.STATISTICS
-        return Evidence.LIVE if self._rejections.end_in(queue, self._counted_live) else Evidence.ACKS
+        return Evidence.LIVE if self._rejections.end_in(queue, self._levels.counted_live) else Evidence.ACKS
 
     def _has_too_many_failures(self) -> bool:
         return self._spec.pause_on_failures and self._rate.is_too_high(self._delivered)
