@@ -10,11 +10,16 @@ import cbor2
 import msgspec
 import pytest
 import zstandard
+from hypothesis import given
+from hypothesis import strategies as st
 
 from brokers.messages.content.decoding.body import BodyForm
-from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.decoding.values import MAX_BYTES, MAX_DEPTH, RedactedField
 from brokers.messages.content.failure_details import extract_failure_details
+from brokers.messages.content.masking.detectors import DETECTORS, list_hinted_detectors
 from brokers.messages.content.masking.presets import DEFAULT_RULES
+from brokers.messages.content.masking.rules import Rules
+from brokers.messages.content.masking.values import ValueMasker
 from brokers.messages.content.reading import MASK, Content
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.json_fields import field_to_json
@@ -32,6 +37,7 @@ SECRET = "Zebulon Quartz"
 NAME = ("path", "customer.name")
 DOCUMENT = {"id": 7, "customer": {"name": SECRET}}
 ERROR = {"x-exception-message": f"No account for {SECRET}"}
+HINT_PARTS = ("@", "4111", "-11", "\xa0", "\u202f", "DE", "+", "eyJ", "Basic ", "://", "\0", "\ud800", "é")
 
 
 def dump_visible_content(content: Content) -> str:
@@ -270,6 +276,23 @@ def test_broad_rules_do_not_mask_death_headers(path: str) -> None:
         {"properties": {"a": 1}}, {"a": {"b": [1]}, "x-first-death-queue": "orders"}, message_id="m"
     )
     assert build_content_reader(("path", path)).read(message).failure_group.source_queue == "orders"
+
+
+def test_redacted_field_is_masked_after_a_plain_field_of_the_same_name() -> None:
+    value = [{"pin": 1}, {RedactedField("pin"): 2}]
+    assert ValueMasker(Rules(DEFAULT_RULES)).mask_parts((value, ())) == [[{"pin": 1}, {"pin": MASK}]]
+    assert value == [{"pin": 1}, {"pin": 2}]
+
+
+@given(st.lists(st.sampled_from(HINT_PARTS)).map("".join))
+def test_one_pass_finds_the_same_hints_as_a_search_for_each(text: str) -> None:
+    assert set(list_hinted_detectors(text)) == {one for one in DETECTORS.values() if one.hint.search(text)}
+
+
+@pytest.mark.parametrize(("depth", "form"), [(MAX_DEPTH + 1, BodyForm.JSON), (MAX_DEPTH + 2, BodyForm.TEXT)])
+def test_json_is_parsed_up_to_its_depth_limit(depth: int, form: BodyForm) -> None:
+    message = build_sample_message('{"a":' * (depth - 1) + "[1]" + "}" * (depth - 1))
+    assert build_content_reader().read(message).body.form is form
 
 
 def test_protobuf_fields_marked_debug_redact_are_masked() -> None:
