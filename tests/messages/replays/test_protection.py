@@ -1,5 +1,6 @@
 """A protected replay pauses for a broken consumer, and keeps pace with a slow one."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import pika
@@ -8,6 +9,7 @@ import pytest
 from brokers.jobs.services import resume_job
 from brokers.messages.ledger.spec import Target
 from brokers.messages.sending.watch import monitor, protection
+from brokers.messages.sending.watch.failure_levels import FailureLevels
 from brokers.messages.sending.watch.queues import QueueMeter
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from tests.brokers.messages.test_replay_failures import running
@@ -114,6 +116,7 @@ def test_replay_pauses_if_the_consumer_is_stuck(shop, watched_broker, vhost, mon
         {"x-dead-letter-exchange": "amq.direct"},
         {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "full"},
         {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "expiring"},
+        {"x-dead-letter-exchange": "by-headers"},
     ],
 )
 def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, any_broker, vhost, monkeypatch, arguments):
@@ -121,12 +124,41 @@ def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, any
     for name, limit in (("full", {"x-max-length": 1}), ("expiring", {"x-message-ttl": 0})):
         shop.channel.queue_declare(name, durable=True, arguments=limit)
         shop.channel.queue_bind(name, "amq.direct")
+    shop.channel.exchange_declare("by-headers", "headers", arguments={"alternate-exchange": "amq.fanout"})
+    shop.channel.queue_bind("dead", "amq.fanout")
+    shop.channel.queue_bind("full", "by-headers", arguments={"x-match": "all-with-x", "x-first-death-queue": "lossy"})
     shop.channel.queue_declare("lossy", durable=True, arguments=arguments)
     expire_numbers(shop, 2000)
     with Application(shop, lambda _: True, queue="lossy", prefetch=10) as application:
         wait_until(lambda: is_consumer_listed(any_broker, vhost, "lossy"), 30, "the statistics show the prefetch")
         job = replay(watched_broker, vhost, **PROTECTED | {"target": Target("queue", queue="lossy")})
     assert (job.state, application.rejected, shop.count("dead")) == ("paused", 300, 1700)
+
+
+def test_delayed_retries_are_no_successes(shop, watched_broker, any_broker, vhost, monkeypatch):
+    if any_broker.release < (4, 3):
+        pytest.skip("Delayed retry needs RabbitMQ 4.3.")
+    monkeypatch.setattr(monitor, "MAX_STALL_S", 15.0)
+    delay = {"x-queue-type": "quorum", "x-delayed-retry-type": "all", "x-delayed-retry-min": 600_000}
+    route = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    shop.channel.queue_declare("patient", durable=True, arguments=delay | route)
+    expire_numbers(shop, 2000)
+    with Application(shop, lambda _: True, queue="patient", prefetch=10, requeue=True) as application:
+        wait_until(lambda: is_consumer_listed(any_broker, vhost, "patient"), 30, "the statistics show the prefetch")
+        job = replay(watched_broker, vhost, **PROTECTED | {"target": Target("queue", queue="patient")})
+    assert (job.state, application.rejected) == ("paused", 300)
+
+
+def test_purged_failure_queue_proves_no_success(shop, watched_broker, vhost):
+    expire_numbers(shop, 10)
+    with closing(QueueMeter(watched_broker, vhost, "test")) as meter:
+        levels = FailureLevels(0, "parked", {}, meter)
+        levels.add_queue("dead")
+        levels.measure()
+        assert levels.counted_live == {"dead"}
+        shop.channel.queue_purge("dead")
+        levels.measure()
+        assert not levels.counted_live
 
 
 def test_failed_measurement_does_not_disable_protection(shop, watched_broker, vhost, monkeypatch):

@@ -81,6 +81,7 @@ class FailureLevels:
 
     def measure(self) -> None:
         """Raises BrokerError."""
+        self.counted_live.clear()
         for name, queue in self._queues.items():
             queue.level = max(queue.level, self._fetch_level(name))
             if queue.unread:
@@ -119,6 +120,9 @@ class FailureLevels:
         is_early = clock.now_ms() - self._queues[name].since_ms < STATS_LAG_MS
         if sample is None or (is_early and not sample.is_live):
             return 0
-        if sample.is_live and not (sample.consumers or sample.is_polled):
+        level = sample.ready + removed
+        # After a purge, the level hides as many failures as were purged.
+        has_shrunk = level < self._queues[name].level
+        if sample.is_live and not (sample.consumers or sample.is_polled or has_shrunk):
             self.counted_live.add(name)
-        return sample.ready + removed
+        return level

@@ -305,7 +305,6 @@ class ReplayMonitor:
     def _measure(self) -> None:
         watch, meter = self._watch, self.meter
         self._levels.follow_collecting(self._rate)
-        self._levels.counted_live.clear()
         try:
             samples = {name: meter.fetch_sample(name) for name in watch.targets}
             self._fails_late = count_retrying_messages(watch, meter.fetch_sample_between_writes)
@@ -314,6 +313,7 @@ class ReplayMonitor:
             # Without new evidence, the replay runs out of allowance and waits.
             logger.info("Replay %s could not measure its targets: %s", self._running.job.pk, error.detail)
             meter.close()
+            self._levels.counted_live.clear()
             return
         processed = self._processed
         for name, sample in samples.items():

@@ -7,6 +7,7 @@ from typing import Final
 
 from brokers.messages.reading.queues.free_space import get_length_limits
 from brokers.messages.sending.batch import ReplayMessage
+from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.topology.reading import Topology
 
 # Stands for the rejections that no count would show. No queue has this name.
@@ -37,9 +38,24 @@ class RejectionRoutes:
         return all(queue in counted for queue in self._queues.get(target, [_UNSEEN]))
 
     def _find_queues(self, target: str, key: str) -> frozenset[str]:
+        router = self._topology.router
         exchange = self._topology.dead_letter_settings_by_queue[target].exchange
-        reached = frozenset() if exchange is None else self._topology.router.find_destination_queues(exchange, key)
-        return reached if reached and all(map(self._keeps_messages, reached)) else frozenset({_UNSEEN})
+        if exchange is None or self._holds_rejections(target):
+            return frozenset({_UNSEEN})
+        places = [hop.place for hop in router.trace_route(exchange, (key,))]
+        exchanges = {exchange, *(place.name for place in places if not place.is_queue)}
+        reached = frozenset(place.name for place in places if place.is_queue)
+        # RabbitMQ changes the headers when it dead-letters a message.
+        is_certain = bool(reached) and "headers" not in map(router.get_exchange_type, exchanges)
+        return reached if is_certain and all(map(self._keeps_messages, reached)) else frozenset({_UNSEEN})
+
+    def _holds_rejections(self, name: str) -> bool:
+        """A message that awaits a delayed retry or at-least-once dead-lettering is in no live count."""
+        topology = self._topology
+        queue = topology.queues[name]
+        policy = topology.get_effective_policy(queue)
+        retry = get_effective_value("delayed-retry-type", queue.declared_arguments, policy, queue.type)
+        return retry not in (None, "disabled") or topology.dead_letter_settings_by_queue[name].keeps
 
     def _keeps_messages(self, name: str) -> bool:
         topology = self._topology
