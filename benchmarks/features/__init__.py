@@ -1,8 +1,8 @@
 """Times every feature through every interface, on a small and a large installation.
 
 It covers pages, the API, MCP, the gateway, commands, exports and jobs, with default settings and the masking rules for
-personal data. A quick feature counts with the best of three calls. The broker's CPU time includes Warren's polling.
-With `--against`, that version then uses the largest installation. Linux only.
+personal data. A quick feature counts with the best of three calls, but with the worst for the broker, whose CPU time
+includes Warren's polling. With `--against`, that version then uses the largest installation. Linux only.
 """
 
 import argparse
@@ -26,7 +26,7 @@ from tests.support.rabbitmq.versions import VERSIONS
 from tests.support.waiting import wait_until
 from tests.support.warren.dashboard_server import start_dashboard
 
-# The other steps need the peek.
+# The other steps need the first two.
 STEPS: Final = {
     "peek": changes.time_peek,
     "changes": changes.time_changes,
@@ -43,7 +43,7 @@ _WARM_UP_S: Final = 15
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seed", type=int, default=random.randrange(10_000), help="(default: a new one)")
-    parser.add_argument("--sizes", nargs="+", type=int, default=[1, 100], help="percent of the large installation")
+    parser.add_argument("--sizes", nargs="+", type=int, default=[10, 100], help="percent of the large installation")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=list(STEPS))
     parser.add_argument("--rows", type=int, default=40, help="how many of the slowest features to list")
     add_against_argument(parser)
@@ -60,6 +60,7 @@ def run(options: argparse.Namespace) -> None:
     print_costs(large.costs, small, baselines[0].costs if baselines else {}, rows=options.rows)
     if small:
         print_growth(large.costs, small, sizes[-1] / sizes[0])
+    print("Skipped, because the installation has no such object:", *large.skipped, sep="\n  ")
     for baseline in baselines:
         print(f"\n{options.against}")
         print_costs(baseline.costs, {}, {}, rows=options.rows)
@@ -86,7 +87,7 @@ def _use_warren(broker: TestBroker, installation: Installation, root: Path, fold
         wait_until(lambda: console.call("GET", "/brokers/1/queues")["total"], 120, "Warren lists the queues")
         time.sleep(_WARM_UP_S)
         for name, step in STEPS.items():
-            if name in {"peek", *steps}:
+            if name in {"peek", "changes", *steps}:
                 step(console, installation)
     finally:
         server.stop()

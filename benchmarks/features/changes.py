@@ -55,26 +55,32 @@ def time_changes(console: Console, installation: Installation) -> None:
         "a new queue": ("/brokers/1/operations/queue.declare", {"vhost": VHOST, "name": f"new-{time.time()}"}),
         "a message": (f"/brokers/1/queues/{VHOST}/{installation.queues[-1]}/publish", {"messages": [{"body": "x"}]}),
         "a flow probe": ("/brokers/1/probe", {"vhost": VHOST}),
+        "2% of the messages to the archive": (f"{QUEUE}/messages/take", {"count": installation.dead_letters // 50}),
     }.items():
         console.time_api(f"POST {name}", path, body, method="POST", repeats=False)
+    _time_replay(console, "job: a replay of 2% of the messages", first=installation.dead_letters // 50)
 
 
 def time_moves(console: Console, installation: Installation) -> None:
     """This empties the dead-letter queue."""
-
-    def replay() -> bytes:
-        path = f"/replays/{console.call('POST', '/replays', _REPLAY)['id']}"
-        _wait_for(console, path, lambda job: job["state"] not in _BUSY)
-        if (job := console.call("GET", path))["counts"]["sent"] != installation.dead_letters:
-            raise FeatureError(str(job))
-        return b""
-
     export = f"messages export {BROKER} {VHOST} {DEAD} --reveal benchmark --count {installation.dead_letters}"
-    console.time_command(export, output="messages.jsonl")
-    console.time("job: a replay", replay, repeats=False, is_job=True)
+    console.time_command(export, is_remote=False, output="messages.jsonl")
+    _time_replay(console, "job: a replay")
     replay_id = console.call("GET", "/replays")["items"][0]["id"]
     console.time_api("GET a replay's messages as CSV", f"/replays/{replay_id}/letters?format=csv")
-    console.time_command(f"messages publish {BROKER} {VHOST} dlx", source="messages.jsonl")
+    console.time_command(f"messages publish {BROKER} {VHOST} dlx", is_remote=False, source="messages.jsonl")
+
+
+def _time_replay(console: Console, name: str, **options: int) -> None:
+    def replay() -> bytes:
+        path = f"/replays/{console.call('POST', '/replays', _REPLAY | options)['id']}"
+        _wait_for(console, path, lambda job: job["state"] not in _BUSY)
+        counts = console.call("GET", path)["counts"]
+        if not 0 < counts["sent"] == counts["total"]:
+            raise FeatureError(str(counts))
+        return b""
+
+    console.time(name, replay, repeats=False, is_job=True)
 
 
 def _wait_for(console: Console, path: str, is_done: Callable[[Any], bool]) -> bytes:

@@ -39,6 +39,7 @@ class Console:
     def __init__(self, server: DashboardServer, broker_pid: int, folder: Path) -> None:
         self.costs: dict[str, Cost] = {}
         self.failures: dict[str, str] = {}
+        self.skipped: list[str] = []
         self.server = server
         self._folder = folder
         self._token = server.token()
@@ -95,9 +96,9 @@ class Console:
                 done = subprocess.run(
                     command, env=environment, cwd=self._folder, stdin=stdin, capture_output=True, check=False
                 )
+            (self._folder / output).write_bytes(done.stdout)
             if done.returncode > 1 or (done.returncode and not done.stdout):
                 raise FeatureError(done.stderr.decode()[-300:])
-            (self._folder / output).write_bytes(done.stdout)
             return done.stdout
 
         self.time(f"{'remote' if is_remote else 'local'} {line}", run_command, repeats=False)
@@ -115,7 +116,8 @@ class Console:
                 return b""
             used = (end - start for start, end in zip(before, self._read_clocks(processes), strict=True))
             costs.append(Cost(*used, len(answer)))
-        self.costs[name] = min(costs)
+        # Later calls can be answered from a cache.
+        self.costs[name] = min(costs)._replace(broker_s=max(cost.broker_s for cost in costs))
         return answer
 
     def _read_clocks(self, processes: tuple[str, ...]) -> tuple[float, float, float]:

@@ -28,7 +28,9 @@ class Installation:
         prefix = ".".join(rng.sample(self._words, rng.randint(2, 8)))
         tenants = max(1, rng.randint(20, 60) * percent // 100)
         self.vhosts = [VHOST, *(f"{'-'.join(rng.sample(self._words, 4))}-{number}" for number in range(tenants))]
-        self.queues = [f"app.{prefix}.consumer-{number:02}" for number in range(30 * percent // len(self.vhosts) - 1)]
+        # A third of the queues are in the first vhost.
+        self.queues = [f"app.{prefix}.consumer-{number:02}" for number in range(max(_SOURCES, 10 * percent))]
+        self._tenant_queues = self.queues[: 20 * percent // tenants]
         self.users = [f"svc-{number:03}" for number in range(max(10, 3 * percent))]
         self.dead_letters = 500 * percent
         self._groups = max(10, rng.randint(150, 250) * percent // 100)
@@ -47,7 +49,7 @@ class Installation:
         rng = random.Random(self._seed)
         with pika.BlockingConnection(pika.URLParameters(f"{broker.amqp.rpartition('/')[0]}/{VHOST}")) as connection:
             channel = connection.channel()
-            for queue in (DEAD, *self.queues):
+            for queue in (DEAD, *self.queues[:_SOURCES]):
                 channel.queue_purge(queue)
             for number in range(self.dead_letters):
                 key = f"order.{number % self._groups % _SOURCES}.created"
@@ -69,12 +71,13 @@ class Installation:
     def _list_objects(self, vhost: str) -> dict[str, list[dict[str, Any]]]:
         plain = {"vhost": vhost, "durable": True, "auto_delete": False, "arguments": {}}
         binding = {"vhost": vhost, "destination_type": "queue", "arguments": {}}
-        routes = [("events", queue, f"order.{number}.#") for number, queue in enumerate(self.queues)]
+        queues = self.queues if vhost == VHOST else self._tenant_queues
+        routes = [("events", queue, f"order.{number}.#") for number, queue in enumerate(queues)]
         policy = {"name": "dlx", "pattern": "^app[.]", "definition": {"dead-letter-exchange": "dlx"}}
         return {
             "policies": [policy | {"vhost": vhost, "apply-to": "queues"}],
             "exchanges": [plain | {"name": "events", "type": "topic"}, plain | {"name": "dlx", "type": "fanout"}],
-            "queues": [plain | {"name": name} for name in (*self.queues, DEAD)],
+            "queues": [plain | {"name": name} for name in (*queues, DEAD)],
             "bindings": [
                 binding | {"source": source, "destination": queue, "routing_key": key}
                 for source, queue, key in (*routes, ("dlx", DEAD, ""))
@@ -85,9 +88,9 @@ class Installation:
         rng = random.Random(self._seed)
         permissions = []
         for number, user in enumerate(self.users):
-            own = f"^(app[.].*consumer-{rng.randrange(len(self.queues)):02}|{user}[.].*|events)$"
+            own = f"^(app[.].*consumer-{rng.randrange(len(self._tenant_queues)):02}|{user}[.].*|events)$"
             patterns = {"configure": own, "write": own, "read": own if number % 5 else ".*"}
-            vhosts = {self.vhosts[number % len(self.vhosts)], *rng.sample(self.vhosts, 2)}
+            vhosts = set(rng.sample(self.vhosts, 2)) | (set() if number % 3 else {VHOST})
             permissions += [{"user": user, "vhost": vhost} | patterns for vhost in sorted(vhosts)]
         return permissions
 

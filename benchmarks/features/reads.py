@@ -67,6 +67,7 @@ def time_api_routes(console: Console, installation: Installation) -> None:
         "queue": DEAD,
         "user": installation.users[0],
         "key": console.call("GET", "/failure-groups")["items"][0]["key"],
+        "replay_id": console.call("GET", "/replays")["items"][0]["id"],
         "q": ORDER,
         "by": "customer.tier",
         "kind": "queue",
@@ -87,10 +88,12 @@ def time_api_routes(console: Console, installation: Installation) -> None:
         console.time_api(name, f"{path}?{urlencode(query)}")
         if "*" in name and console.failures.get(name, "").startswith("404"):
             del console.failures[name]
+            console.skipped.append(name)
     for name, path in {
         "GET a peek's messages with a common value": f"{QUEUE}/scan/messages?q=status:open",
         "GET a peek's messages with a rare word": f"{QUEUE}/scan/messages?text={ORDER}",
         "GET a search for a common word": "/messages/search?q=gold",
+        "GET archived messages with a rare word": f"/brokers/1/inbox?vhost={VHOST}&queue={DEAD}&text={ORDER}",
         "GET 500 queues": "/brokers/1/queues?page_size=500",
         "GET a vhost's history as CSV": f"/brokers/1/series?kind=queue&vhost={VHOST}&metrics=ready&format=csv",
     }.items():

@@ -2,7 +2,8 @@
 
 Persistent messages of 1 kB go from a dead-letter queue to a consumer with a prefetch of 100. Warren runs as `up` does,
 with undo, protection and masking rules. The clock starts with the request, and stops when the consumer has every
-message. Runs alternate, and the median of each is reported. Warren's CPU time includes all of its processes.
+message. Runs alternate, and the median of each is reported. Warren's CPU time includes all of its processes,
+but not the later indexing of the undo copies.
 
 With `--fail-after`, the consumer rejects every later message, and the benchmark counts those instead.
 """

@@ -94,7 +94,7 @@ class Warren:
 
     def read_cpu_s(self) -> float:
         for root in map(psutil.Process, filter(None, [self.server.process.pid, self.database_pid])):
-            for process in root.children(recursive=True):
+            for process in (root, *root.children(recursive=True)):
                 with suppress(psutil.NoSuchProcess):
                     self._cpu_s[process.pid] = sum(process.cpu_times()[:2])
         return sum(self._cpu_s.values())
