@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from brokers.access.analysis.expression_matches import is_simple_regex
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import PERMISSIONS
 from brokers.access.analysis.unmatched_patterns import find_unmatched_patterns
@@ -21,6 +20,7 @@ from brokers.core import clock
 from brokers.core.severity import RANKS, Severity
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine, match_expression
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions, find_typo, has_full_permissions
+from brokers.rabbitmq.permissions.joined_names import is_simple_regex
 from brokers.rabbitmq.permissions.model import AccessIndex, Exchange, PermissionRow
 from brokers.rabbitmq.permissions.reach import list_anchored_prefixes, list_candidate_names
 from brokers.rabbitmq.permissions.typos import may_have_typo

@@ -5,8 +5,9 @@ import random
 import pytest
 
 from brokers.access.analysis import expression_matches
-from brokers.access.analysis.expression_matches import NameMatcher, is_simple_regex
+from brokers.access.analysis.expression_matches import NameMatcher
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
+from brokers.rabbitmq.permissions.joined_names import is_simple_regex
 
 PARTS = (
     *("orders", "eu", "a", "b", r"\.", ".", ".*", "[a-z]", "[a-c]+", "x?", "-", "(", ")", "(a|b)", "|", "^", "$"),
