@@ -51,6 +51,8 @@ def _compile_multiline_pattern(expression: str) -> re.Pattern[bytes] | None:
     if not is_simple_regex(expression):
         return None
     try:
+        # The group around it could balance an invalid regex, such as `a)|(b`.
+        re.compile(expression)
         return re.compile(rb"(?m)(?:%b).*\n" % expression.encode())
     except re.error:
         return None

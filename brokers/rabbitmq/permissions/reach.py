@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine, match_expression
+from brokers.rabbitmq.permissions.joined_names import JoinedNames
 
 # An escape, a character class, the start of a non-capturing group, or any other character.
 TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:[^\]\\]|\\.)*\]|\(\?:|.", re.DOTALL)
@@ -39,6 +40,7 @@ class NameSet:
 
     def __init__(self, names: Iterable[str], engine: Engine) -> None:
         self.names = sorted(set(names))
+        self._joined = JoinedNames(self.names)
         self._engine = engine
         self._reach: dict[str, Reach] = {}
 
@@ -53,6 +55,9 @@ class NameSet:
             return Reach(frozenset(self.names), frozenset())
         candidates = list_candidate_names(expression, self.names)
         results: dict[bool | None, list[str]] = {True: [], False: [], None: []}
+        if expression and len(candidates) > len(self.names) / 4:
+            results[True], left = self._joined.search(expression)
+            candidates = sorted(set(candidates).intersection(left))
         left_s = _BASE_LIMIT_S + _LIMIT_PER_NAME_S * len(candidates)
         for first in range(0, len(candidates), _BATCH):
             if left_s < 0:

@@ -8,10 +8,12 @@ from brokers.access.analysis import expression_matches
 from brokers.access.analysis.expression_matches import NameMatcher
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.joined_names import is_simple_regex
+from brokers.rabbitmq.permissions.reach import NameSet
 
 PARTS = (
     *("orders", "eu", "a", "b", r"\.", ".", ".*", "[a-z]", "[a-c]+", "x?", "-", "(", ")", "(a|b)", "|", "^", "$"),
     *("*", "?", "{2}", r"\w", "[^a]", "$|^", " ", "(a+)+", "/", "+", "(?i)", "É", "\\", "]", "[", "\n", "#", "''"),
+    "[.]",
 )
 NAMES = (
     "orders",
@@ -43,6 +45,7 @@ def test_bulk_matching_agrees_with_the_reference_engine(engine: Engine, monkeypa
         simple += is_simple_regex(expression)
         expected = {name for name in NAMES if match_expression(expression, name, engine).matches}
         assert set(names.find_matches(expression, engine)) == expected, expression
+        assert NameSet(NAMES, engine).find_reach(expression).matched == expected, expression
     assert simple > 1000
 
 
