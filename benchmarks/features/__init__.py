@@ -79,12 +79,15 @@ def _use_installation(options: argparse.Namespace, size: int, roots: list[Path],
 
 
 def _use_warren(broker: TestBroker, installation: Installation, root: Path, folder: Path, steps: list[str]) -> Console:
-    installation.fill_dead_letter_queue(broker)
+    installation.fill_dead_letter_queue(broker, 1)
     server = start_dashboard(folder / "data", brokers=(f"{broker.management_url}#{BROKER}",), root=root)
     try:
         console = Console(server, find_listening_pid(urlsplit(broker.management).port or 0), folder)
         installation.configure(console)
         wait_until(lambda: console.call("GET", "/brokers/1/queues")["total"], 120, "Warren lists the queues")
+        # After a first peek, each further kind of failure becomes a problem.
+        changes.peek(console, 1)
+        installation.fill_dead_letter_queue(broker, installation.dead_letters)
         time.sleep(_WARM_UP_S)
         for name, step in STEPS.items():
             if name in {"peek", "changes", *steps}:

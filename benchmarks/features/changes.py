@@ -13,19 +13,20 @@ _BUSY: Final = frozenset({"queued", "running"})
 _LONGEST_S: Final = 900
 
 
+def peek(console: Console, count: int) -> bytes:
+    """Wait until the groups of `count` messages show."""
+    console.call("POST", f"{QUEUE}/scan", {})
+    return _wait_for(console, f"{QUEUE}/scan", lambda status: (status["scan"] or {}).get("messages") == count)
+
+
 def time_peek(console: Console, installation: Installation) -> None:
-    def has_groups(peek: Any) -> bool:
-        return bool(peek["scan"]) and peek["scan"]["messages"] == installation.dead_letters
-
-    def group() -> bytes:
-        console.call("POST", f"{QUEUE}/scan", {})
-        return _wait_for(console, f"{QUEUE}/scan", has_groups)
-
     def index() -> bytes:
-        return _wait_for(console, f"{QUEUE}/scan", lambda peek: peek["state"] not in _BUSY)
+        return _wait_for(console, f"{QUEUE}/scan", lambda status: status["state"] not in _BUSY)
 
-    console.time("job: a peek, until its groups show", group, repeats=False, is_job=True)
+    count = installation.dead_letters
+    console.time("job: a peek, until its groups show", lambda: peek(console, count), repeats=False, is_job=True)
     console.time("job: the rest of that peek", index, repeats=False, is_job=True)
+    console.time_api("GET the problems of that peek", "/problems")
 
 
 def time_previews(console: Console, installation: Installation) -> None:

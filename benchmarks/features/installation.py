@@ -45,18 +45,18 @@ class Installation:
         definitions["permissions"] = self._list_permissions()
         broker.api("POST", "definitions", definitions)
 
-    def fill_dead_letter_queue(self, broker: TestBroker) -> None:
+    def fill_dead_letter_queue(self, broker: TestBroker, count: int) -> None:
         rng = random.Random(self._seed)
         with pika.BlockingConnection(pika.URLParameters(f"{broker.amqp.rpartition('/')[0]}/{VHOST}")) as connection:
             channel = connection.channel()
             for queue in (DEAD, *self.queues[:_SOURCES]):
                 channel.queue_purge(queue)
-            for number in range(self.dead_letters):
+            for number in range(count):
                 key = f"order.{number % self._groups % _SOURCES}.created"
                 channel.basic_publish("events", key, self._build_body(number, rng), self._build_properties(number))
 
             def is_full() -> bool:
-                return channel.queue_declare(DEAD, passive=True).method.message_count == self.dead_letters
+                return channel.queue_declare(DEAD, passive=True).method.message_count == count
 
             wait_until(is_full, 300, "all messages are dead-lettered")
 
