@@ -135,6 +135,11 @@ def test_an_empty_file_deletes_no_rules(tmp_path: Path) -> None:
     assert Rule.objects.count() == 1
 
 
+def test_long_name_is_measured_in_characters() -> None:
+    with pytest.raises(RulesFileError, match="name: Must have at most 200 characters"):
+        read_rules(b"{measure: ready, above: 1, name: %b}" % (b"x" * 201))
+
+
 def test_templates_round_trip_through_a_file() -> None:
     rules = [document_to_rule(one.document) for one in TEMPLATES]
     assert read_rules(dump_rules(rules).encode()) == [one.document for one in TEMPLATES]

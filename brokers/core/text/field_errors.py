@@ -55,6 +55,9 @@ def describe_pydantic_error(error: Mapping[str, Any], *, in_yaml: bool = False) 
     kind, context = str(error["type"]), error.get("ctx") or {}
     if kind == "value_error":
         return str(context.get("error") or error["msg"])
+    if kind in {"too_long", "too_short"} and isinstance(error.get("input"), str):
+        # After a validator, Pydantic doesn't know that the value is text.
+        kind = f"string_{kind}"
     if kind in _MESSAGES:
         values = {name: f"{value:,.10g}" if isinstance(value, float) else value for name, value in context.items()}
         return re.sub(r"\b1 (character|item)s\.$", r"1 \1.", _MESSAGES[kind].format(**values))
