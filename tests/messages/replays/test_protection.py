@@ -135,6 +135,16 @@ def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, any
     assert (job.state, application.rejected, shop.count("dead")) == ("paused", 300, 1700)
 
 
+def test_consumer_that_breaks_midway_drops_few_messages(shop, watched_broker, vhost, monkeypatch):
+    monkeypatch.setattr(monitor, "MAX_STALL_S", 15.0)
+    shop.channel.queue_declare("lossy", durable=True)
+    expire_numbers(shop, 6000)
+    with Application(shop, lambda number: number >= 1000, queue="lossy", prefetch=100) as application:
+        job = replay(watched_broker, vhost, **PROTECTED | {"target": Target("queue", queue="lossy")})
+    assert (job.state, len(application.processed)) == ("paused", 1000)
+    assert 0 < application.rejected <= 3300
+
+
 def test_delayed_retries_are_no_successes(shop, watched_broker, any_broker, vhost, monkeypatch):
     if any_broker.release < (4, 3):
         pytest.skip("Delayed retry needs RabbitMQ 4.3.")

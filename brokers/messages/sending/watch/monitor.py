@@ -358,6 +358,8 @@ class ReplayMonitor:
     def _get_evidence(self, queue: str) -> Evidence:
         if self._fails_late:
             return Evidence.STATISTICS
+        if self._rejections.are_dropped(queue):
+            return Evidence.ONLY_ACKS
         return Evidence.LIVE if self._rejections.end_in(queue, self._levels.counted_live) else Evidence.ACKS
 
     def _has_too_many_failures(self) -> bool:

@@ -15,6 +15,8 @@ MAX_STALL_S: Final = 300.0
 # This many messages may be sent before any is known to be processed. Each success then allows `_GROWTH` more.
 TRIAL: Final = 300
 _GROWTH: Final = 9
+# If rejections are dropped, a consumer that breaks can lose everything that was allowed.
+_CAREFUL_GROWTH: Final = 4
 # The failure rate covers about this many recent messages.
 WINDOW: Final = 500
 # Each message that vanished without an ack cancels this many successes.
@@ -32,8 +34,10 @@ class Evidence(Enum):
 
     # Each rejection would show at once in a dead-letter queue's count. Missing acks are then only a brake.
     LIVE = auto()
-    # A rejection might be dropped, so only an ack is proof.
+    # A count might miss a rejection, so only an ack is proof.
     ACKS = auto()
+    # A rejection would be dropped, so nothing but missing acks can stop the replay.
+    ONLY_ACKS = auto()
     # Even the failures show only in the statistics.
     STATISTICS = auto()
 
@@ -102,7 +106,8 @@ class TargetFlow:
             settled = self._get_processed_at(now - (STATS_LAG_S if evidence is Evidence.STATISTICS else _SETTLE_S))
             successes = min(settled - failures, self.acks + self._uncounted)
         lost = max(0, self.count_missing_acks(now) - self._uncounted - failures)
-        return TRIAL + _GROWTH * max(0, successes - _LOSS_WEIGHT * lost) - self.sent
+        growth = _CAREFUL_GROWTH if evidence is Evidence.ONLY_ACKS else _GROWTH
+        return TRIAL + growth * max(0, successes - _LOSS_WEIGHT * lost) - self.sent
 
     def count_missing_acks(self, now: float) -> int:
         """Count the messages that have left the queue, and whose acks the statistics should show by now."""

@@ -10,8 +10,9 @@ from brokers.messages.sending.batch import ReplayMessage
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.topology.reading import Topology
 
-# Stands for the rejections that no count would show. No queue has this name.
-_UNSEEN: Final = ""
+# These stand for rejections that reach no queue, and for those that a count might miss. No queue has such a name.
+_DROPPED: Final = ""
+_UNSEEN: Final = "?" * 256
 
 
 class RejectionRoutes:
@@ -28,7 +29,7 @@ class RejectionRoutes:
     def add(self, messages: Sequence[ReplayMessage]) -> None:
         for route, key in {(message.route, message.outgoing.routing_key) for message in messages}:
             for target in route.queues if route else ():
-                if _UNSEEN not in (queues := self._queues[target.name]):
+                if _DROPPED not in (queues := self._queues[target.name]):
                     fixed_key = self._topology.dead_letter_settings_by_queue[target.name].key
                     text = key.decode(errors="replace") if fixed_key is None else fixed_key
                     queues |= self._get_queues(target.name, text)
@@ -37,16 +38,21 @@ class RejectionRoutes:
         """Return whether each message that the target rejects would make one of the `counted` queues longer."""
         return all(queue in counted for queue in self._queues.get(target, [_UNSEEN]))
 
+    def are_dropped(self, target: str) -> bool:
+        return _DROPPED in self._queues.get(target, ())
+
     def _find_queues(self, target: str, key: str) -> frozenset[str]:
         router = self._topology.router
         exchange = self._topology.dead_letter_settings_by_queue[target].exchange
-        if exchange is None or self._holds_rejections(target):
-            return frozenset({_UNSEEN})
+        if exchange is None:
+            return frozenset({_DROPPED})
         places = [hop.place for hop in router.trace_route(exchange, (key,))]
         exchanges = {exchange, *(place.name for place in places if not place.is_queue)}
         reached = frozenset(place.name for place in places if place.is_queue)
+        if not reached:
+            return frozenset({_DROPPED})
         # RabbitMQ changes the headers when it dead-letters a message.
-        is_certain = bool(reached) and "headers" not in map(router.get_exchange_type, exchanges)
+        is_certain = "headers" not in map(router.get_exchange_type, exchanges) and not self._holds_rejections(target)
         return reached if is_certain and all(map(self._keeps_messages, reached)) else frozenset({_UNSEEN})
 
     def _holds_rejections(self, name: str) -> bool:
