@@ -14,6 +14,8 @@ _SIMPLE: Final = re.compile(rf"(?:{_ATOM}[*+?]?(?![*+?{{])|[\^$|)](?![*+?{{])|\(
 _TWO: Final = re.compile(r"(?<!\\)[*+?].*(?<!\\)[*+?].*(?<!\\)[*+?]")
 _LONGEST: Final = 500
 _LONGEST_NAME: Final = 100
+# Each group of alternatives multiplies the time, and this search has no step limit.
+_MOST_GROUPS: Final = 2
 
 
 class JoinedNames:
@@ -48,7 +50,7 @@ def _compile_multiline_pattern(expression: str) -> re.Pattern[bytes] | None:
 
     Return None if the regex is too complex to be used this way.
     """
-    if not is_simple_regex(expression):
+    if not is_simple_regex(expression) or expression.count("(") > _MOST_GROUPS:
         return None
     try:
         # The group around it could balance an invalid regex, such as `a)|(b`.

@@ -49,6 +49,10 @@ def test_bulk_matching_agrees_with_the_reference_engine(engine: Engine, monkeypa
     assert simple > 1000
 
 
+def test_many_alternatives_are_matched_under_the_step_limit() -> None:
+    assert NameSet(["a" * 60], Engine()).find_reach("(.|..)" * 40 + "[b]").matched == frozenset()
+
+
 def test_slow_expression_times_out() -> None:
     names = NameMatcher(f"{'a' * 40}{number}" for number in range(5_000))
     assert not names.find_matches("^(a+)+$", Engine(old=True, bounded=False))

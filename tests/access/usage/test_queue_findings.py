@@ -103,7 +103,7 @@ def test_non_durable_queues_count_unless_exclusive(observed):
 
 def test_finding_survives_a_timeout(observed, monkeypatch):
     monkeypatch.setattr(reach, "_BASE_LIMIT_S", -1)
-    assert list_texts(observed, "^orders", OWN) == [
+    assert list_texts(observed, "^(orders)+", OWN) == [
         "billing may be able to delete 2 queues in shop for which Warren couldn't evaluate the pattern."
     ]
 
