@@ -15,6 +15,7 @@ from tests.messages.pages.conftest import build_failed_properties
 from tests.messages.replays.conftest import shop, watched_broker, worker
 from tests.problems.support import get_problem_statuses, queue_without_consumers, store_poll
 from tests.support.builders import snapshot_queue
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
 
 __all__ = ["shop", "watched_broker", "worker"]
@@ -57,13 +58,21 @@ def test_reports(terminal, watched_broker, vhost, shop):
     ):
         assert expected in terminal.run_both(*arguments)[1], arguments
         assert json.loads(run_twice(terminal, *arguments, "--json")[1])
-    for name in ("readiness", "restart_check"):
-        status, output, error = terminal.run_both(name, "shop")
-        assert (status in {0, 1}, bool(output)) == (True, True), error
     assert terminal.run_both("access", "may", "nobody", vhost, "connect", "--broker", "shop")[0] == 1
     status, _, error = terminal.run_both("queue", "shop", vhost, "wirk")
     assert (status, "wirk" in error or "not found" in error) == (1, True), error
     assert terminal.run_both("queues", "shap") == (1, "", "There is no broker named shap. Available brokers: shop.\n")
+
+
+def test_reports_on_a_whole_broker(terminal, own_broker):
+    """On the shared broker, other tests would add and remove queues between the two runs."""
+    broker = own_broker.start()
+    broker.api("PUT", "queues/%2F/work", {"durable": True})
+    store_poll(queue_without_consumers("/", "work"), broker=register_test_broker(broker, "shop"))
+    wait_until(lambda: "work (vhost /" in terminal.run_locally("restart_check", "shop")[1], 30, "the queue is listed")
+    for name in ("readiness", "restart_check"):
+        status, output, error = terminal.run_both(name, "shop")
+        assert (status in {0, 1}, bool(output)) == (True, True), error
 
 
 def test_files(terminal):
