@@ -26,7 +26,8 @@ from brokers.messages.index.mirror import run_mirror_step
 from brokers.messages.index.signals import archive_scanned
 from brokers.messages.index.update import Update
 from brokers.messages.ledger.replay_job import build_queue_lock_key
-from brokers.messages.models import NEVER_MS, Scan, ScanChunk, ScanKind
+from brokers.messages.ledger.spec import REPLAY
+from brokers.messages.models import NEVER_MS, ArchivedMessage, Scan, ScanChunk, ScanKind
 from brokers.messages.store.space import count_messages_by_queue
 from brokers.registry.models import Broker
 
@@ -35,6 +36,8 @@ _SMALL: Final = 2000
 _STEPS_PER_REQUEST: Final = 3
 # The task then ends, so that its results are stored and its worker can shut down.
 _TASK_S: Final = 5
+# How far an archive's scan may fall behind a running replay. Requests still apply the changes at once.
+_POSTPONED_MS: Final = 30_000
 # Concurrent requests would all derive the same revision, and only one could commit it.
 _applying_actions = threading.Lock()
 
@@ -197,14 +200,23 @@ def _is_being_grouped(scan: Scan) -> bool:
 
 
 def _must_wait(scan: Scan) -> bool:
-    """A running peek updates its own scan. Indexing a running job's copies would slow that job down."""
-    if scan.is_archive:
-        return False
+    """A running peek updates its own scan. Following every batch of another job would slow that job down."""
     if scan.is_peek:
         jobs = store.get_scan_jobs(*scan.place)
     else:
         jobs = Job.objects.filter(source=build_queue_lock_key(*scan.place))
-    return jobs.filter(state=JobState.RUNNING).exists()
+    running = jobs.filter(state=JobState.RUNNING)
+    if scan.is_archive:
+        return running.filter(kind=REPLAY).exists() and _can_postpone(scan)
+    return running.exists()
+
+
+def _can_postpone(scan: Scan) -> bool:
+    """Return whether an archive's scan is recent, and no message has arrived since."""
+    if scan.revision < clock.now_ms() - _POSTPONED_MS:
+        return False
+    messages = ArchivedMessage.objects.filter(broker=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+    return not messages.filter(archived_ms__gte=scan.revision).exists()
 
 
 def _open_scan(archive: Archive) -> Scan:

@@ -19,8 +19,9 @@ from brokers.messages.index.fields import load_columns, summarize_fields
 from brokers.messages.index.index import load_index
 from brokers.messages.index.segments import iter_scanned_messages
 from brokers.messages.index.selection import Selection, select_messages
-from brokers.messages.index.upkeep import ScanOutdatedError, refresh_scan
+from brokers.messages.index.upkeep import ScanOutdatedError, index_changed_scans, refresh_scan
 from brokers.messages.index.variants import count_variants
+from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import DeleteSpec
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
 from brokers.messages.store.contents import erase_messages, read_content
@@ -221,3 +222,26 @@ def test_unreadable_messages_do_not_block_later_ones(archive):
     scan = archive.index()
     assert count_groups(scan) == {"AError": 1}
     assert "no longer in the key list" in scan.limit_reason
+
+
+def test_running_replay_postpones_only_its_own_removals(archive, monkeypatch):
+    ids = archive.add_orders(range(6))
+    scan = archive.index()
+    source = build_queue_lock_key(*scan.place)
+    job = Job.objects.create(kind="replay", broker=archive.broker, source=source, state="running", created_ms=1)
+
+    def remove_and_count():
+        archive.remove([ids.pop()], Place.REPLAYED)
+        index_changed_scans()
+        return Scan.objects.get(pk=scan.pk).count
+
+    assert remove_and_count() == 6
+    refresh_scan(Scan.objects.get(pk=scan.pk))
+    assert remove_and_count() == 5
+    archive.add_orders([6, 7, 8])
+    assert remove_and_count() == 6
+    with monkeypatch.context() as patch:
+        patch.setattr("brokers.messages.index.upkeep._POSTPONED_MS", -1000)
+        assert remove_and_count() == 5
+    job.delete()
+    assert remove_and_count() == 4
