@@ -1,6 +1,5 @@
 """The base class of the commands that call the API, for when they run on Warren's machine."""
 
-import gc
 import sys
 from argparse import Namespace
 from contextlib import closing, redirect_stderr, redirect_stdout
@@ -11,6 +10,7 @@ from django.conf import settings
 from django.core.management.base import CommandError
 from django.db import connections
 
+from dashboard.core.config.heap import import_permanently
 from dashboard.install.supervisor.start_checks import get_url_of_running_instance
 from dashboard.integrations.cli.main import get_error_status, run_command
 from dashboard.integrations.cli.output import CliError
@@ -31,11 +31,7 @@ class ApiCommand(WarrenCommand):
 
         with use_database():
             require_usable_keys()
-        # As in `CommandRunner`: the routes are most of what a command imports.
-        gc.disable()
-        import_module(settings.ROOT_URLCONF)
-        gc.freeze()
-        gc.enable()
+        import_permanently(settings.ROOT_URLCONF)
         with closing(LocalClient(get_url_of_running_instance(settings.WARREN_DATA_DIR))) as client:
             status: int = import_module(f"dashboard.integrations.cli.{self.name}").run(client, options)
         return status

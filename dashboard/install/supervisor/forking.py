@@ -1,6 +1,5 @@
 """Starts a Python child by forking the supervisor, so that all children share the modules that it has preloaded."""
 
-import gc
 import os
 import runpy
 import signal
@@ -74,15 +73,6 @@ def _set_up_child(child: Child, environment: Mapping[str, str], output: int) -> 
     os.environ.update(environment)
     # All children have the supervisor's command line. `top` and `ps -e` show this name.
     set_process_name(f"warren-{child.name}")
-
-
-def preload_module(module: str) -> None:
-    """Import a module before forking, so that all children share its memory."""
-    # A collection writes to every object, which would copy the shared pages into each child.
-    gc.disable()
-    __import__(module)
-    gc.freeze()
-    gc.enable()
 
 
 def run_module(child: Child) -> None:

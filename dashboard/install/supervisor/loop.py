@@ -11,8 +11,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from brokers.core import clock
+from dashboard.core.config.heap import import_permanently
 from dashboard.install.supervisor.children import ChildProcess, describe_exit
-from dashboard.install.supervisor.forking import preload_module
 from dashboard.install.supervisor.output import Log
 from dashboard.install.supervisor.plan import ProcessPlan, build_child_environment
 
@@ -92,7 +92,7 @@ class Supervisor:
             return
         try:
             self._preloading = True
-            preload_module(self.plan.preload)
+            import_permanently(self.plan.preload)
             self._preloading = False
         except BaseException:
             self._preloading = False
