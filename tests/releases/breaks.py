@@ -182,6 +182,7 @@ BREAKS: tuple[Break, ...] = (
     ),
     Break("Repeated keys and huge thresholds are refused", unrecorded="No scenario has such input."),
     Break("A failure group's key selects only that group", unrecorded="No scenario uses a key from before 1.3."),
+    Break("Oversized input is refused before it is parsed", unrecorded="No scenario has such input."),
     Break("`5M` is no longer a duration", unrecorded="No scenario has such input."),
     Break("Text in the wrong encoding is binary", unrecorded="No scenario has such a body."),
     Break("A proxy's sign-in headers must be UTF-8", unrecorded="No scenario signs in through a proxy."),
