@@ -144,9 +144,9 @@ class IndexEditor:
 
     def _finish_block(self, block: Block, rows: BlockRows) -> None:
         records = rows.records
-        rows.routes = [rows.routes[number] for number in renumber(records["route"], 0)]
-        rows.tokens = [rows.tokens[number] for number in renumber(records["token"], 0)]
-        rows.removals = [rows.removals[number - 1] for number in renumber(records["removal"], 0)[1:]]
+        rows.routes = [rows.routes[number] for number in renumber(records["route"])]
+        rows.tokens = [rows.tokens[number] for number in renumber(records["token"])]
+        rows.removals = [rows.removals[number - 1] for number in renumber(records["removal"])[1:]]
         is_remaining = records["removal"] == 0
         block.number = self._allocate_number()
         block.count = int(is_remaining.sum())

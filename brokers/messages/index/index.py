@@ -168,14 +168,10 @@ class ScanIndex:
         wanted = set(keys)
         return np.isin(self.records["group"], [number for number, key in enumerate(self.group_keys) if key in wanted])
 
-    def build_mask_for_digests(self, digests: Iterable[str], among: Mask | None = None) -> Mask:
-        """Return a boolean array that selects the messages with these hex digests.
-
-        Identical messages share a digest, so a digest selects only as many messages as the number of times it is
-        listed. If `among` is given, only the messages it selects are considered.
-        """
+    def build_mask_for_digests(self, digests: Iterable[str], among: Mask) -> Mask:
+        """Select one message in `among` for each hex digest. Identical messages share a digest, so it can repeat."""
         mask = np.zeros(len(self), np.bool_)
-        matcher = DigestMatcher(self, self.remaining_mask if among is None else among)
+        matcher = DigestMatcher(self, among)
         for digest in digests:
             try:
                 wanted = bytes.fromhex(digest)

@@ -123,9 +123,9 @@ def group_by_segment(origins: NDArray[np.int64]) -> dict[int, NDArray[np.int64]]
     return dict(zip(ids.tolist(), np.split(ordered, starts[1:]), strict=False))
 
 
-def renumber(column: NDArray[np.uint32], *always: int) -> list[int]:
-    """Replace a column's numbers with consecutive ones, and return the old numbers in order."""
-    used = np.union1d(column, np.array(always, column.dtype))
+def renumber(column: NDArray[np.uint32]) -> list[int]:
+    """Replace a column's numbers with consecutive ones, and return the old numbers in order. 0 is always kept."""
+    used = np.union1d(column, np.array([0], column.dtype))
     column[:] = used.searchsorted(column)
     numbers: list[int] = used.tolist()
     return numbers

@@ -54,7 +54,7 @@ class Update:
             if any((records[name][span] != index.records[name][span]).any() for name in _REPLACED_COLUMNS):
                 rows = editor.edit_rows(block)
                 rows.records[_REPLACED_COLUMNS] = records[_REPLACED_COLUMNS][span]
-                rows.removals = [removals[number - 1] for number in renumber(rows.records["removal"], 0)[1:]]
+                rows.removals = [removals[number - 1] for number in renumber(rows.records["removal"])[1:]]
                 block.first_removal_ms = min((removal.at_ms for removal in rows.removals), default=None)
         is_remaining = records["removal"] == 0
         was_remaining = index.remaining_mask

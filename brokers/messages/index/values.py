@@ -54,7 +54,7 @@ class SegmentText:
         for name, value in fields.items():
             columns[name][offset] = value
 
-    def copy_without(self, erased: Container[int], dropped: Container[int] = ()) -> SegmentText:
+    def copy_without(self, erased: Container[int], dropped: Container[int]) -> SegmentText:
         """Leave out messages by offset. An erased message keeps its offset, but has no text."""
         fields: list[dict[str, str]] = [{} for _ in self.texts]
         for name, column in self.columns.items():

@@ -1,6 +1,7 @@
 """Stores archived messages, committing each one to disk before it is acknowledged."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import batched
 from operator import itemgetter
 
 from django.db import connection, transaction
@@ -29,6 +30,7 @@ from brokers.registry.models import Broker
 
 # The size of a row's message in memory. Headers can be larger than the body.
 CONTENT_SIZE = F("size") + F("properties_size")
+_IDS_PER_QUERY = 500
 # A message that was dead-lettered into a safety queue has that queue's name as its routing key.
 _SAFETY_QUEUE = b"warren.safety."
 # `bulk_create` takes several times as long as everything else that archiving does with a message.
@@ -138,15 +140,12 @@ def split_ids_into_batches(sizes: Iterable[tuple[int, int]], max_count: int) -> 
         yield [pk for pk, _ in batch]
 
 
-def iter_loaded_messages(
-    ids: Iterable[int], max_count: int = 500, *, skips_damaged: bool = True
-) -> Iterator[ArchivedMessage]:
+def iter_loaded_messages(ids: Iterable[int], *, skips_damaged: bool = True) -> Iterator[ArchivedMessage]:
     """Yield the messages with these IDs that still have content, oldest first. Raises ArchiveUnreadableError."""
-    ordered = sorted(ids)
     rows = ArchivedMessage.objects.order_by("pk")
-    for start in range(0, len(ordered), max_count):
-        sizes = rows.filter(match_ids(ordered[start : start + max_count])).values_list("pk", CONTENT_SIZE)
-        for batch in split_ids_into_batches(sizes, max_count):
+    for page in batched(sorted(ids), _IDS_PER_QUERY, strict=False):
+        sizes = rows.filter(match_ids(page)).values_list("pk", CONTENT_SIZE)
+        for batch in split_ids_into_batches(sizes, _IDS_PER_QUERY):
             yield from load_contents(rows.filter(match_ids(batch)), skips_damaged=skips_damaged)
 
 
