@@ -15,7 +15,7 @@ from brokers.messages.index.store import SCAN
 from brokers.messages.ledger.spec import REPLAY, ArchiveSpec, parse_replay_spec
 from brokers.messages.models import Scan, ScanKind
 from brokers.messages.signals import messages_stored, store_changed
-from brokers.messages.store.undo_copies import get_undo_segments
+from brokers.messages.store.undo_copies import get_ids_of_jobs_with_copies, get_undo_segments
 from brokers.topology.models import StoredTopology
 
 
@@ -39,8 +39,6 @@ def _run_replay_job(running: RunningJob) -> None:
 
 
 def _list_jobs_with_undo_copies() -> set[int]:
-    from brokers.messages.store.undo_copies import get_ids_of_jobs_with_copies  # noqa: PLC0415 - see above
-
     return {row["job_id"] for row in get_ids_of_jobs_with_copies().distinct()}
 
 

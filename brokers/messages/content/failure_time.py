@@ -37,11 +37,9 @@ def read_failure_time(properties: bytes, body: bytes = b"") -> int | None:
 
 
 def _read_last_dead_letter_time(raw: bytes) -> int | None:
-    return (
-        _read_last_dead_letter_time_cached(raw)
-        if len(raw) <= _LARGEST_CACHED
-        else _read_last_dead_letter_time_cached.__wrapped__(raw)
-    )
+    if len(raw) <= _LARGEST_CACHED:
+        return _read_last_dead_letter_time_cached(raw)
+    return _read_last_dead_letter_time_cached.__wrapped__(raw)
 
 
 @lru_cache(maxsize=1024)

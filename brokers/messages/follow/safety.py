@@ -141,11 +141,9 @@ def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obst
     most = budget.MAX_QUORUM_MESSAGES if queue_type == "quorum" else budget.MAX_MESSAGES
     if consumers:
         return CONSUMERS
-    return (
-        Obstacle(f"The queue has more than {most:,} messages.", _ARCHIVE_REMEDY, ReasonCode.TOO_LARGE)
-        if ready > most
-        else None
-    )
+    if ready > most:
+        return Obstacle(f"The queue has more than {most:,} messages.", _ARCHIVE_REMEDY, ReasonCode.TOO_LARGE)
+    return None
 
 
 def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstacle | None:

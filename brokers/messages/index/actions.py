@@ -28,7 +28,7 @@ from brokers.messages.index.update import SMALL_READ, STEP_MESSAGES, Update
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.replay_job import build_queue_lock_key
 from brokers.messages.ledger.spec import REPLAY, Spec, parse_replay_spec
-from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Reason, Scan
+from brokers.messages.models import GroupEvent, LedgerBatch, Place, Reason, Scan
 from brokers.messages.store.safety_copies import get_removed_messages
 from brokers.messages.store.segments import write_segments
 from brokers.messages.store.storage import compute_rescue_digest
@@ -149,20 +149,14 @@ def get_last_replay_ms(scan: Scan) -> int:
 
 def _get_replays_since_scan(scan: Scan) -> QuerySet[Job]:
     since_scan = Q(ended_ms=None) | Q(ended_ms__gte=scan.scanned_ms)
-    return Job.objects.filter(
-        since_scan, kind=REPLAY, source=build_queue_lock_key(scan.broker_id, scan.vhost, scan.queue)
-    )
-
-
-def _get_archived_messages(scan: Scan) -> QuerySet[ArchivedMessage]:
-    return get_removed_messages(scan.broker_id, scan.vhost, scan.queue)
+    return Job.objects.filter(since_scan, kind=REPLAY, source=build_queue_lock_key(*scan.place))
 
 
 def _compute_fingerprint(scan: Scan) -> str:
     """Return a hash that changes whenever Warren may have removed or put back some of a queue's messages."""
     batches = LedgerBatch.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
     state = batches.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
-    state["archived"] = _get_archived_messages(scan).order_by("archived_ms", "pk").values_list("pk").last()
+    state["archived"] = get_removed_messages(*scan.place).order_by("archived_ms", "pk").values_list("pk").last()
     return blake2b(repr(state).encode(), digest_size=15).hexdigest()
 
 
@@ -200,7 +194,7 @@ def _iter_logged_removals(scan: Scan, jobs: Sequence[tuple[Job, RemovalKind]]) -
 
 
 def _iter_archived_removals(scan: Scan) -> Iterator[tuple[Removal, bytes]]:
-    archived = _get_archived_messages(scan).filter(archived_ms__gt=scan.scanned_ms).order_by("archived_ms", "pk")
+    archived = get_removed_messages(*scan.place).filter(archived_ms__gt=scan.scanned_ms).order_by("archived_ms", "pk")
     # The ledger already accounts for the copies that a replay stored.
     archived = archived.exclude(place=Place.COPY, job__isnull=False, rescue_digest=None)
     rows = archived.values_list("archived_ms", "archived_by", "digest", "rescue_digest")

@@ -129,7 +129,7 @@ class IndexEditor:
         if not Scan.objects.filter(pk=self.scan.pk, revision=self.scan.revision, expires_ms__gt=0).update(**changes):
             raise store.ScanUnavailableError
 
-    def delete_replaced_chunks(self, kept_ms: int) -> None:
+    def delete_replaced_chunks(self, kept_ms: int = REPLACED_KEPT_MS) -> None:
         self._delete_chunks(self._list_replaced_numbers(kept_ms))
 
     def _list_replaced_numbers(self, kept_ms: int) -> list[int]:

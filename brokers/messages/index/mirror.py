@@ -46,7 +46,7 @@ def run_mirror_step(scan: Scan, erased: Collection[bytes] = ()) -> bool:
         arrivals.commit(limit_reason)
     elif update.has_changes or limit_reason != scan.limit_reason:
         update.commit(limit_reason=limit_reason)
-    update.delete_replaced_chunks()
+    update.editor.delete_replaced_chunks()
     if unverified and (has_added_all or not lacking):
         Scan.objects.filter(pk=scan.pk, unverified_change=unverified).update(unverified_change=0)
         scan.unverified_change = 0

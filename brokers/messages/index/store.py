@@ -131,10 +131,7 @@ def decrypt_value[T](scan: Scan, sealed: bytes | memoryview, kind: type[T]) -> T
 
 def read_chunk[T](scan: Scan, kind: ScanChunk.Kind, value_type: type[T], first: int = 1) -> T:
     """Load and decrypt one chunk of a scan's data. Raises ScanUnavailableError if the scan was deleted."""
-    sealed = ScanChunk.objects.filter(scan=scan, kind=kind, first=first).values_list("sealed", flat=True).first()
-    if sealed is None:
-        raise ScanUnavailableError
-    return decrypt_value(scan, sealed, value_type)
+    return next(iter_chunks(scan, kind, value_type, [first]))
 
 
 def iter_chunks[T](scan: Scan, kind: ScanChunk.Kind, value_type: type[T], numbers: Sequence[int]) -> Iterator[T]:

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from brokers.messages.content.reading import load_queue_reader
 from brokers.messages.index.arrivals import Analyzer, ArrivalListener, has_room_for_group
 from brokers.messages.index.departures import Departures
-from brokers.messages.index.editor import REPLACED_KEPT_MS, IndexEditor
+from brokers.messages.index.editor import IndexEditor
 from brokers.messages.index.extract import get_analysis_version
 from brokers.messages.index.group_rows import OTHER
 from brokers.messages.index.group_totals import GroupTotals
@@ -119,9 +119,6 @@ class Update:
     @property
     def has_changes(self) -> bool:
         return self.editor.has_edits or self.scan.version != self._get_version()
-
-    def delete_replaced_chunks(self) -> None:
-        self.editor.delete_replaced_chunks(REPLACED_KEPT_MS)
 
     def commit(self, **changes: Any) -> None:
         with self.committing(**changes):

@@ -189,7 +189,7 @@ def _run_peek_step(scan: Scan, erased: Collection[bytes]) -> bool:
     is_erased = update.departures.erase_text()
     is_analyzed = update.analyze_next_block()
     update.commit()
-    update.delete_replaced_chunks()
+    update.editor.delete_replaced_chunks()
     return has_all and is_erased and is_analyzed
 
 

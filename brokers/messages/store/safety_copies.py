@@ -4,7 +4,8 @@ Safety copies are in the archive, but apart from its open failures. Only a user 
 turns out to be still in its queue. A copy with `expires_ms` is hidden until then, while Warren waits for such proof.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from itertools import batched
 from typing import Final
 
 from django.db import transaction
@@ -69,7 +70,8 @@ def store_safety_copies(
 def move_to_open_archive(copies: QuerySet[ArchivedMessage]) -> int:
     """Turn safety copies into ordinary archived messages, and return how many."""
     count = 0
-    for batch in _iter_batches(copies):
+    for ids in batched(copies.values_list("pk", flat=True), _BATCH, strict=False):
+        batch = get_safety_copies().filter(pk__in=ids)
         with transaction.atomic():
             queues = list(batch.values("broker_id", "vhost", "queue").distinct())
             count += batch.update(place=Place.HERE, doubt=Doubt.NONE, left_ms=clock.now_ms())
@@ -88,9 +90,3 @@ def describe_new_copies(count: int) -> str:
     if not count:
         return ""
     return f"Set aside {format_message_count(count)} that Warren seems to have handled before. See the Archive page."
-
-
-def _iter_batches(copies: QuerySet[ArchivedMessage]) -> Iterator[QuerySet[ArchivedMessage]]:
-    ids = list(copies.values_list("pk", flat=True))
-    for start in range(0, len(ids), _BATCH):
-        yield get_safety_copies().filter(pk__in=ids[start : start + _BATCH])
