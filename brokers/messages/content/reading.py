@@ -13,7 +13,7 @@ from django.utils.functional import cached_property
 
 from brokers.core import clock
 from brokers.messages.content.decoding.body import Body, BodyForm, decode_body
-from brokers.messages.content.decoding.hints import build_decoding_hints
+from brokers.messages.content.decoding.selection import build_decoding_hints
 from brokers.messages.content.decoding.values import Binary, encode_json
 from brokers.messages.content.failure_details import FailureDetails, extract_failure_details
 from brokers.messages.content.grouping import VERSION, Group, compute_group, split_by_listener

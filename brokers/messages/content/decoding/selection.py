@@ -4,12 +4,16 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Any, Final
 
 from brokers.messages.content.decoding import avro, protobuf, self_describing
 from brokers.messages.content.decoding.framing import strip_framing
 from brokers.messages.content.decoding.values import DecodeError
 from brokers.messages.content.models import BodyFormat, DecodingRule
+from brokers.rabbitmq.amqp.fields import CodecError
+from brokers.rabbitmq.amqp.properties import split_properties
+from brokers.rabbitmq.libraries.catalog import TYPE_HEADERS
 
 Schema = avro.AvroSchema | protobuf.ProtobufSchema
 
@@ -21,6 +25,9 @@ _CONTENT_TYPES: Final = {
     "cbor": BodyFormat.CBOR,
 }
 _TYPE_PARAMETER: Final = re.compile(r";\s*(?:proto|messagetype|type)=\"?([\w./]+)", re.IGNORECASE)
+_TYPE_HEADERS: Final = tuple(dict.fromkeys((b"type", *TYPE_HEADERS, b"messageType", b"X-Protobuf-Message")))
+_SOURCE_QUEUE: Final = b"x-first-death-queue"
+_HINT_HEADERS: Final = frozenset((*_TYPE_HEADERS, _SOURCE_QUEUE))
 _CBOR_MAGIC: Final = b"\xd9\xd9\xf7"
 _MESSAGEPACK_CONTAINERS: Final = frozenset((*range(0x81, 0x90), *range(0x91, 0xA0), *range(0xDC, 0xE0)))
 
@@ -46,6 +53,26 @@ class BodyHints:
     def has_text_content_type(self) -> bool:
         """Whether the content type is JSON, XML or text."""
         return self.media_type.startswith("text/") or "json" in self.media_type or "xml" in self.media_type
+
+
+def build_decoding_hints(properties: bytes, queue: str) -> BodyHints:
+    try:
+        values, headers = split_properties(properties)
+    except CodecError:
+        return BodyHints(queues=(queue,))
+    texts = values.get("content_type", b""), values.get("content_encoding", b""), values.get("type", b"")
+    raw = [(name, value[:1005]) for name, value in headers if name in _HINT_HEADERS]
+    return _decode_hints(texts, tuple(raw), queue)
+
+
+@lru_cache(maxsize=256)
+def _decode_hints(texts: tuple[bytes, ...], raw_headers: tuple[tuple[bytes, bytes], ...], queue: str) -> BodyHints:
+    content_type, encoding, kind = (text.decode(errors="replace") for text in texts)
+    raw = dict(reversed(raw_headers))
+    # A raw string starts with a type tag and a 4-byte length.
+    headers = {name: value[5:].decode(errors="replace") for name, value in raw.items() if value[:1] in b"Sx"}
+    types = (kind, *(headers.get(name, "") for name in _TYPE_HEADERS))
+    return BodyHints(content_type, encoding, tuple(filter(None, types)), (queue, headers.get(_SOURCE_QUEUE, "")))
 
 
 @dataclass(frozen=True, slots=True)
