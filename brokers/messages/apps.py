@@ -4,13 +4,12 @@ from django.apps import AppConfig
 
 
 class MessagesConfig(AppConfig):
-    """App configuration with a custom label, because django.contrib.messages already uses `messages`."""
+    """The label is custom, because django.contrib.messages already uses `messages`."""
 
     name = "brokers.messages"
     label = "letters"
 
     def ready(self) -> None:
-        """Register this package's background jobs."""
         from brokers.messages import registration  # noqa: PLC0415 - models are there only now
 
         registration.register_jobs()

@@ -29,7 +29,6 @@ def compute_digest(exchange: bytes, routing_key: bytes, properties: bytes, body:
 
 
 def hash_message(message: Delivery | RawMessage) -> bytes:
-    """Return a digest of the message that stays the same across redeliveries."""
     return compute_digest(message.exchange, message.routing_key, message.properties, message.body)
 
 
@@ -48,10 +47,9 @@ def has_message_id(message: Delivery) -> bool:
 
 
 def compute_digest_ignoring_dead_lettering(properties: bytes, body: bytes, queue: str) -> bytes:
-    """Return a message digest that doesn't change if the message is dead-lettered from `queue`.
+    """Return a digest that stays the same if the message is dead-lettered at the delivery limit of `queue`.
 
-    This lets Warren recognize a message after it has exceeded that queue's delivery limit. Return empty bytes if the
-    headers can't be parsed.
+    Return empty bytes if the headers can't be parsed.
     """
     try:
         history = parse_deaths(decode_headers(properties))

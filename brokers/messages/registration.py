@@ -20,7 +20,6 @@ from brokers.topology.models import StoredTopology
 
 
 def register_jobs() -> None:
-    """Register the job functions and their cleanup handlers."""
     kinds.register_job_kind(REPLAY, _run_replay_job, list_needed_ids=_list_jobs_with_undo_copies)
     kinds.register_job_kind(SCAN, _run_scan_job)
     kinds.register_job_kind(COLLECT, _run_collecting)
@@ -69,10 +68,7 @@ def _delete_job_grouping(job: Job, **_: Any) -> None:
 
 
 def _clean_up_replay(job: Job, **_: Any) -> None:
-    """Clean up after a replay job ends, and update its final counts.
-
-    Messages that the broker never confirmed are marked as possibly sent.
-    """
+    """Update an ended replay's counts. Messages that the broker never confirmed are marked as possibly sent."""
     if job.kind != REPLAY:
         return
     from brokers.messages.jobs.sources.archive_source import return_unconfirmed_messages_to_archive  # noqa: PLC0415

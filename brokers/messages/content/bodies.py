@@ -16,10 +16,7 @@ _VISIBLE: Final = (
 
 
 def format_body(body: Body, limit: int) -> tuple[str, bool]:
-    """Format a message body for display, truncating text to `limit` characters.
-
-    Return the formatted body and whether it was truncated.
-    """
+    """Return a body for display, and whether it was truncated. Text is truncated to `limit` characters."""
     if body.form in {BodyForm.BINARY, BodyForm.AMQP_1_0}:
         return _format_hex_dump(body.data[:_MAX_HEX_BYTES]), len(body.data) > _MAX_HEX_BYTES
     text = (msgspec.json.format(body.data) if body.is_structured else body.data).decode()

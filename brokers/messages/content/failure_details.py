@@ -17,8 +17,5 @@ class FailureDetails(NamedTuple):
 def extract_failure_details(
     properties: bytes, body: bytes, decoded: object = None, mapped: MappedValues = NOT_MAPPED
 ) -> FailureDetails:
-    """Return the exception details recorded in a failed message.
-
-    If the body is in a format other than JSON, pass its decoded value as `decoded`.
-    """
+    """If the body is in a format other than JSON, pass its decoded value as `decoded`."""
     return FailureDetails(*mapped.apply_to_failure(read_failure(read_message(properties, body, decoded)))[:3])

@@ -14,11 +14,7 @@ _LARGEST_CACHED: Final = 4096
 
 
 def read_failure_time(properties: bytes, body: bytes = b"") -> int | None:
-    """Return when a message last failed, in Unix seconds.
-
-    If no failure time was recorded, fall back to the time when the message was published. Return None if neither is
-    known.
-    """
+    """Return when a message last failed, or else when it was published, in Unix seconds. None if neither is known."""
     message = read_message(properties, body)
     raw = message.headers
     try:
@@ -44,10 +40,7 @@ def _read_last_dead_letter_time(raw: bytes) -> int | None:
 
 @lru_cache(maxsize=1024)
 def _read_last_dead_letter_time_cached(raw: bytes) -> int | None:
-    """Return the most recent timestamp in a raw x-death header.
-
-    The result is cached, because messages that fail together often have identical headers.
-    """
+    """Return the latest time in a raw x-death header. Messages that fail together often have identical headers."""
     times = (death.time for death in parse_deaths(((DEATH, decode_value(raw)),)))
     return max((time for time in times if time and to_unix_seconds(time) == time), default=None)
 

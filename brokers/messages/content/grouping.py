@@ -148,10 +148,7 @@ def _list_possible_names(text: str) -> list[tuple[str, set[bytes]]]:
 
 
 def clean_type_name(text: str) -> str:
-    """Remove the assembly name from a .NET type name.
-
-    For example, `Shop.OrderPlaced, Shop.Messages` becomes `Shop.OrderPlaced`.
-    """
+    """Remove the assembly from a .NET type name: `Shop.OrderPlaced, Shop.Messages` becomes `Shop.OrderPlaced`."""
     return text.removeprefix("urn:message:").split(",", 1)[0].split(";", 1)[0].strip()
 
 
@@ -159,10 +156,7 @@ def clean_type_name(text: str) -> str:
 def build_failure_group(
     source_queue: str, reason: str, message_type: str, exception: str, message: str, evidence: tuple[str, ...]
 ) -> Group:
-    """Return the group for messages that failed with this cause.
-
-    `message` is the exception text, which must already be normalized with `normalize_exception_text`.
-    """
+    """`message` is the exception text, which must already be normalized with `normalize_exception_text`."""
     fingerprint = "\0".join(("1", source_queue, reason, message_type, exception, message))
     short = re.split(r"[.\\+]", exception)[-1]
     title = ": ".join(part for part in (short, message) if part)

@@ -36,10 +36,7 @@ class BodySchema(models.Model):
 
 
 class DecodingRule(models.Model):
-    """A rule that sets how to decode the bodies of messages that match a glob pattern.
-
-    The rule specifies a format, and optionally a schema and a type from that schema.
-    """
+    """Sets the format, and optionally a schema and its type, for the messages that match a glob pattern."""
 
     class Match(models.TextChoices):
         """The message attributes that a decoding rule can match on, listed from highest to lowest priority."""

@@ -69,10 +69,7 @@ _BATCH_MESSAGES, _BATCH_S = 500, 1.0
 
 @dataclass(frozen=True, slots=True)
 class ContentReader:
-    """Decodes message content and masks personal data, using a fixed set of schemas and masking rules.
-
-    `queue` is the name of the messages' queue, which can determine the schema to use.
-    """
+    """Decodes and masks messages with fixed schemas and masking rules. The messages' `queue` can select a schema."""
 
     settings: ContentSettings = ContentSettings()  # noqa: RUF009 - immutable
     queue: str = ""
@@ -163,10 +160,9 @@ class Content:
 
     @property
     def masked_message(self) -> RawMessage:
-        """A copy of the message with personal data masked. Never publish this copy to a broker.
+        """A copy of the message with personal data masked. Never publish it to a broker.
 
-        If the body contained personal data, it is replaced with uncompressed JSON or text, whatever its original
-        encoding.
+        A body that had personal data becomes uncompressed JSON or text, whatever its original encoding.
         """
         return self._masking_result.message if self._has_rules else self._original
 
@@ -182,7 +178,6 @@ class Content:
 
     @property
     def masked_value_count(self) -> int:
-        """The number of masked values."""
         return self._masking_result.count if self._has_rules else 0
 
     @property
@@ -294,17 +289,11 @@ class Content:
         return self.mapped_values.apply_to_origin(claims.origin, self.masked_message.routing_key)
 
     def iter_body_fields(self) -> Iterator[tuple[str, str]]:
-        """Yield a (path, text) pair for each field in the body, skipping fields that contain masked data.
-
-        All items of an array share one path, such as `items[]`.
-        """
+        """Yield the path and text of each body field without masks. Array items share a path, such as `items[]`."""
         return _flatten_fields(self.body.value, "") if self.body.is_structured else iter(())
 
     def contains_text(self, text: str) -> bool:
-        """Return whether `text` occurs in the message's properties or body. Masked data never matches.
-
-        The body is searched in both its raw and its decoded form.
-        """
+        """Return whether `text` is in the properties, the raw body or the decoded body. Masked data never matches."""
         forms, message = build_search_variants(text), self.masked_message
         if any(form in message.body or form in message.properties for form in forms):
             return True
@@ -319,10 +308,7 @@ class Content:
             raise MaskedExportError
 
     def export(self) -> RawMessage:
-        """Return the message for a download or an API response, with personal data masked.
-
-        If anything was masked, a header is added with the number of masked values.
-        """
+        """Return the masked message for a download or an API response. If it has masks, an added header counts them."""
         if not self.masked_value_count:
             return self.masked_message
         properties = edit_properties(
@@ -376,10 +362,7 @@ def _read_for_grouping(raw: RawMessage, decoded: object) -> Message:
 
 
 def validate_message_is_unmasked(message: RawMessage) -> RawMessage:
-    """Raise InvalidMessageError if the message comes from an export that masked some of its data.
-
-    Otherwise, return the message unchanged.
-    """
+    """Return the message, or raise InvalidMessageError if it comes from an export that masked some of its data."""
     if MASKED_HEADER in message.properties and get_raw_headers(message.properties, (MASKED_HEADER,)):
         raise InvalidMessageError(MASKED_EXPORT)
     return message

@@ -51,7 +51,6 @@ class ContentSettings:
 
 
 def load_settings() -> ContentSettings:
-    """Return the current settings."""
     rules = list(MaskingRule.objects.values_list("pk", "kind", "pattern"))
     masking = tuple((kind, pattern) for _, kind, pattern in rules)
     name_rules = [pk for pk, kind, pattern in rules if kind in _NAME_KINDS and (kind, pattern) not in DEFAULT_RULES]

@@ -37,10 +37,7 @@ class UploadedSchema:
 
 
 def read_uploaded_schema(files: Mapping[str, bytes]) -> UploadedSchema:
-    """Combine uploaded files into one validated schema. Raises SchemaError.
-
-    `files` maps each file name to its content.
-    """
+    """Combine uploaded files, given as content by name, into one validated schema. Raises SchemaError."""
     if not files or len(files) > MAX_FILES or sum(map(len, files.values())) > MAX_UPLOAD_BYTES:
         raise SchemaError(f"Upload 1 to {MAX_FILES:,} files, at most {MAX_UPLOAD_BYTES >> 20} MiB in total.")
     suffixes = {PurePosixPath(name).suffix.lower() for name in files}
@@ -135,10 +132,7 @@ def _compile_proto_files(files: Mapping[str, bytes]) -> bytes:
 
 
 def _rename_files_to_match_imports(files: Mapping[str, bytes]) -> dict[str, bytes]:
-    """Rename uploaded .proto files to the paths that their `import` statements use.
-
-    This is needed because browsers upload files without their folders.
-    """
+    """Give .proto files the paths that `import` statements use, because browsers upload files without folders."""
     imports = {path.decode(errors="replace") for content in files.values() for path in _IMPORT.findall(content)}
     missing = sorted(path for path in imports - files.keys() if not path.startswith("google/protobuf/"))
     by_file_name = {PurePosixPath(path).name: path for path in missing}

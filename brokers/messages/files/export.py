@@ -30,10 +30,7 @@ from brokers.registry.models import Broker
 
 @dataclass(frozen=True, slots=True)
 class ExportReport:
-    """The result of an export: how many messages were read, and how many of those were archived.
-
-    If fewer messages were read than requested, `fewer` holds an explanation for the user.
-    """
+    """`archived` is a part of `read`. If fewer messages were read than requested, `fewer` tells the user why."""
 
     read: int
     archived: int = 0
@@ -97,7 +94,6 @@ def export_messages(
 
 
 def to_peeked_message(position: int, row: ArchivedMessage) -> PeekedMessage:
-    """Convert an archived message to a `PeekedMessage`."""
     content = read_content(row)
     properties = edit_properties(content.properties, drop_headers=COUNT_HEADERS)
     message = RawMessage(content.exchange, content.routing_key, properties, content.body)

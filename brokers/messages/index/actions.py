@@ -138,11 +138,7 @@ def close_removal_events(scan: Scan, read_ms: int) -> None:
 
 
 def get_last_replay_ms(scan: Scan) -> int:
-    """Return when the scanned queue was last replayed, in Unix milliseconds.
-
-    This is the end time of the latest replay, or the current time if one is still running. Return 0 if there has been
-    no replay since the scan.
-    """
+    """Return when the last replay since the scan ended (now if one is running), in Unix milliseconds, or else 0."""
     jobs = _get_replays_since_scan(scan).values_list("state", "ended_ms")
     return max((clock.now_ms() if state == JobState.RUNNING else ended_ms or 0 for state, ended_ms in jobs), default=0)
 

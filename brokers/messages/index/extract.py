@@ -48,10 +48,7 @@ _FAILURE_FIELD: Final = re.compile(
 
 
 class IndexEntry(msgspec.Struct, frozen=True):
-    """A message's entry in the index of a queue scan.
-
-    Personal data is masked, except in `route`, because a replay needs the real exchange and routing key.
-    """
+    """A message's entry in a scan. Only `route` is unmasked, because a replay needs the real exchange and key."""
 
     group_key: str
     failed_s: int | None
@@ -65,15 +62,11 @@ class IndexEntry(msgspec.Struct, frozen=True):
 
 
 def get_analysis_version(reader: ContentReader) -> str:
-    """Return a version string used to detect that a stored scan must be analyzed again.
-
-    It changes whenever the analysis code, the masking rules or the message schemas change.
-    """
+    """Return a version that changes with the analysis code, masking rules and schemas, and so outdates stored scans."""
     return f"{_FORMAT}.{grouping.VERSION}.{reader.version}"
 
 
 def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntry:
-    """Decode and mask a message, and return its index entry."""
     return _extract_batch(reader, [message])[0]
 
 

@@ -41,11 +41,7 @@ class Column(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class FieldValue:
-    """A field value and how often it occurs in a group of messages that failed in the same way.
-
-    For comparison, `share_elsewhere` is the fraction of messages outside the group that have this value. It is None if
-    all messages are in the group.
-    """
+    """How often a value occurs in a failure group. `share_elsewhere` is None if there are no other messages."""
 
     value: str
     count: int
@@ -55,10 +51,7 @@ class FieldValue:
 
 @dataclass(frozen=True, slots=True)
 class FieldSummary:
-    """A field's most common values in a group of messages that failed in the same way.
-
-    The higher the `score`, the better these values distinguish the group from other messages.
-    """
+    """A field's most common values in a failure group. The higher the `score`, the better they distinguish it."""
 
     name: str
     values: tuple[FieldValue, ...]
@@ -140,20 +133,14 @@ def _join_column(name: str, parts: Sequence[tuple[int, Column]], size: int) -> C
 
 
 def summarize_fields(columns: Iterable[Column], inside: Mask, outside: Mask) -> list[FieldSummary]:
-    """Summarize how each field's values differ between two sets of messages.
-
-    `inside` and `outside` are boolean arrays that select the two sets. The fields that differ most come first.
-    """
+    """Summarize how each field's values differ between two sets of messages. The fields that differ most come first."""
     rows, other_rows = np.flatnonzero(inside), np.flatnonzero(outside)
     summaries = (_summarize_column(column, rows, other_rows) for column in columns)
     return sorted((summary for summary in summaries if summary.values), key=lambda one: (-one.score, one.name))
 
 
 def select_distinctive_fields(summaries: Sequence[FieldSummary], limit: int = 4) -> list[FieldSummary]:
-    """Return up to `limit` fields that best distinguish a group of failed messages from the others.
-
-    `summaries` must be sorted by score, highest first.
-    """
+    """Return the fields that best distinguish a failure group. `summaries` must be sorted by score, highest first."""
     return [summary for summary in summaries[:limit] if summary.score >= 0.1]
 
 

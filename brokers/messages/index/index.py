@@ -107,7 +107,7 @@ class ScanIndex:
 
     @property
     def remaining_mask(self) -> Mask:
-        """A boolean array that selects the messages that have not been removed."""
+        """Selects the messages that have not been removed."""
         mask: Mask = self.records["removal"] == 0
         return mask
 
@@ -159,12 +159,11 @@ class ScanIndex:
 
     @property
     def repeated_failures_mask(self) -> Mask:
-        """A boolean array that selects the messages that failed again after a replay."""
+        """Selects the messages that failed again after a replay."""
         mask: Mask = np.array([*map(has_failed_again, self.tokens)], np.bool_).take(self.records["token"])
         return mask
 
     def build_mask_for_groups(self, keys: Iterable[str]) -> Mask:
-        """Return a boolean array that selects the messages in the failure groups with these keys."""
         wanted = set(keys)
         return np.isin(self.records["group"], [number for number, key in enumerate(self.group_keys) if key in wanted])
 

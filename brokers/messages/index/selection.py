@@ -106,7 +106,6 @@ class SelectedMessages:
 
     @property
     def counts_by_times_replayed(self) -> Counter[int]:
-        """The number of messages, keyed by how many times they have been replayed."""
         return self._count_by("replays")
 
     @property

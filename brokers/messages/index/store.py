@@ -39,10 +39,7 @@ class ScanUnavailableError(MessagesError):
 
 
 class StoredMessage(msgspec.Struct, frozen=True):
-    """An indexed message, without any masking.
-
-    Very large bodies are truncated, but `size` is always the full body size in bytes.
-    """
+    """An indexed message, unmasked. A very large body is truncated, but `size` is its full size in bytes."""
 
     position: int
     digest: str
@@ -55,7 +52,6 @@ class StoredMessage(msgspec.Struct, frozen=True):
 
     @property
     def is_body_truncated(self) -> bool:
-        """Whether the body was too large to store in full."""
         return self.size > len(self.raw.body)
 
 
@@ -73,7 +69,6 @@ def retry_if_rescanned[**P, T](function: Callable[P, T]) -> Callable[P, T]:
 
 
 def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str) -> Scan:
-    """Create an empty scan with its own encryption key."""
     sealed_key = create_sealed_key()
     return Scan.objects.create(
         broker=broker,
@@ -120,7 +115,6 @@ def count_remaining_messages(scan: Scan) -> int:
 
 
 def encrypt_value(scan: Scan, value: object) -> bytes:
-    """Compress and encrypt a value with the scan's key."""
     return seal(_get_cipher(scan), value)
 
 
@@ -174,8 +168,5 @@ def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
 
 
 def build_scan_lock_key(broker_id: int, vhost: str, queue: str) -> str:
-    """Return the lock key that allows only one job per scan at a time.
-
-    It differs from the key that replays use, so that a paused replay doesn't prevent a scan.
-    """
+    """Return the key that allows one job per scan. Replays use another, so that a paused one can't prevent a scan."""
     return json.dumps([SCAN, broker_id, vhost, queue])

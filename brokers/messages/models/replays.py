@@ -8,10 +8,9 @@ from brokers.jobs.models import Job
 
 
 class LedgerBatch(models.Model):
-    """A record of one batch of messages in a replay, written before the batch is published.
+    """One batch of a replay, written before it is published.
 
-    `entries` holds the encoded details of the messages, in the order they were read. `outcomes` has one byte per
-    message, which records what happened to it.
+    `entries` has the messages' encoded details in the order they were read, and `outcomes` one byte for each.
     """
 
     job = models.ForeignKey(Job, on_delete=models.CASCADE, related_name="ledger")

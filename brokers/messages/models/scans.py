@@ -115,10 +115,7 @@ class ScanChunk(models.Model):
 
 
 class ScanGroup(models.Model):
-    """Statistics for the messages in one scan that failed for the same reason.
-
-    Only messages that are still in the queue are counted.
-    """
+    """Statistics for one failure group in one scan. Only messages that are still in the queue are counted."""
 
     scan = models.ForeignKey(Scan, on_delete=models.CASCADE, related_name="groups")
     group = models.ForeignKey(FailureGroup, on_delete=models.CASCADE, related_name="scanned")

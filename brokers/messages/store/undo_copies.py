@@ -36,7 +36,6 @@ def get_undo_segments(*job_ids: int) -> QuerySet[ArchiveSegment]:
 
 
 def summarize_undo_copies(*job_ids: int) -> UndoCopies:
-    """Return the total for these jobs."""
     totals = get_undo_segments(*job_ids).aggregate(
         total=Sum("count", default=0),
         first=Min("expires_ms"),

@@ -39,10 +39,7 @@ _ERRORS: Final = (ValueError, TypeError, LookupError, AttributeError, Arithmetic
 
 
 class AvroSchema:
-    """A set of Avro schemas that can refer to each other's named types.
-
-    The constructor raises SchemaError if a schema is invalid.
-    """
+    """Avro schemas that can refer to each other's named types. The constructor raises SchemaError."""
 
     def __init__(self, content: bytes) -> None:
         self._named: dict[str, Any] = {}
@@ -165,10 +162,7 @@ def _iter_item_indexes(cursor: Cursor) -> Iterator[int]:
 
 
 def decode_container_file(data: bytes) -> Any:
-    """Decode an Avro object container file, using the schema embedded in it.
-
-    Return the record if there is exactly one, and a list of records otherwise. Raises DecodeError.
-    """
+    """Decode a container file with its embedded schema, to its only record or a list. Raises DecodeError."""
     cursor, budget, metadata = Cursor(data, len(CONTAINER_MAGIC)), DecodeBudget(), {}
     for _ in _iter_item_indexes(cursor):
         budget.spend()

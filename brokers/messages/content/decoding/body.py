@@ -82,16 +82,11 @@ class Body:
 
     @property
     def is_structured(self) -> bool:
-        """Whether the body has fields."""
         return self.form in {BodyForm.JSON, BodyForm.DECODED}
 
 
 def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
-    """Decode a message body.
-
-    If decoding fails, the body is returned as plain text or raw bytes, with the reason in its `remark` field. Text is
-    decoded with its declared charset, or as UTF-8 if it has none.
-    """
+    """If decoding fails, return text or raw bytes with the reason in `remark`. The default charset is UTF-8."""
     if not body:
         return Body(BodyForm.EMPTY)
     if "amqp-1.0" in hints.message_types:

@@ -15,10 +15,7 @@ _UNSUPPORTED: Final = frozenset({"br", "lz4", "snappy", "compress", "bzip2", "xz
 
 
 def decompress_body(body: bytes, encodings: Sequence[str]) -> tuple[bytes, str, str]:
-    """Decompress a message body if it is compressed.
-
-    Return the data, the name of the compression format if any, and a warning if something is wrong.
-    """
+    """Return the decompressed data, the compression format if any, and a warning if something is wrong."""
     for name in encodings:
         if name in _WINDOW_BITS or name == "zstd":
             data = decompress(body, name)
@@ -35,10 +32,7 @@ def decompress_body(body: bytes, encodings: Sequence[str]) -> tuple[bytes, str, 
 
 
 def decompress(data: bytes, name: str, limit: int = MAX_BYTES) -> bytes | None:
-    """Decompress `data` using the format `name`, or return None if the data is invalid.
-
-    The output is cut off at `limit` + 1 bytes, so that the caller can tell whether it exceeded the limit.
-    """
+    """Return None if the data is invalid. Output stops at `limit` + 1 bytes, so that callers can detect an excess."""
     try:
         if name == "zstd":
             decompressor = zstandard.ZstdDecompressor(max_window_size=_ZSTD_WINDOW)
@@ -53,10 +47,7 @@ def decompress(data: bytes, name: str, limit: int = MAX_BYTES) -> bytes | None:
 
 
 def _decompress_concatenated_gzip(data: bytes, limit: int) -> bytes | None:
-    """Decompress gzip data that may consist of several concatenated streams.
-
-    Every stream is decompressed, because otherwise sensitive data after the first stream would not be masked.
-    """
+    """Decompress every stream, because otherwise sensitive data after the first one would not be masked."""
     result = b""
     for _ in range(_MAX_GZIP_MEMBERS):
         member = zlib.decompressobj(_WINDOW_BITS["gzip"])

@@ -41,10 +41,7 @@ _INVALID: Final = "The body is not a valid Protobuf message."
 
 
 class ProtobufSchema:
-    """The message types defined in a Protobuf descriptor set.
-
-    The constructor raises SchemaError if the descriptor set is invalid.
-    """
+    """The message types in a descriptor set. The constructor raises SchemaError."""
 
     def __init__(self, content: bytes) -> None:
         try:
@@ -82,10 +79,7 @@ class ProtobufSchema:
         return sorted(name for file in own for name in _iter_type_names(file.package, file.message_type))
 
     def decode(self, data: bytes, type_name: str) -> Any:
-        """Decode a Protobuf message of the given type into JSON values.
-
-        Fields that are not in the schema use their field number as the key. Raises DecodeError.
-        """
+        """Return JSON values. Fields that are not in the schema use their number as the key. Raises DecodeError."""
         try:
             return _ProtobufConverter().parse(data, self._pool.FindMessageTypeByName(type_name), 0)
         except (ProtobufError, UnicodeDecodeError) as error:
@@ -109,10 +103,7 @@ def decode_without_schema(data: bytes) -> Any:
 
 
 class _ProtobufConverter:
-    """Converts one Protobuf message body to JSON values.
-
-    Unlike Google's `json_format`, this keeps unknown fields and doesn't turn 64-bit integers into strings.
-    """
+    """Converts one body to JSON values. Google's `json_format` drops unknown fields and quotes 64-bit integers."""
 
     def __init__(self) -> None:
         self._wire = DecodeBudget()
@@ -232,10 +223,7 @@ class _ProtobufConverter:
         return {UnknownField(f"#{number}"): each[0] if len(each) == 1 else each for number, each in found.items()}
 
     def _guess_field_value(self, data: bytes, depth: int) -> Any:
-        """Decode an unknown length-delimited Protobuf field as text, a nested message or bytes.
-
-        The type must be guessed, because the wire format doesn't record it.
-        """
+        """Decode a length-delimited field as text, a message or bytes. The wire format doesn't record which it is."""
         # A line feed is also the tag of field 1.
         is_text = is_plain_text(data) and not data.startswith(b"\n")
         if not is_text and self._count_bytes_against_copy_limit(data):

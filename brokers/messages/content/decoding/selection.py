@@ -34,10 +34,7 @@ _MESSAGEPACK_CONTAINERS: Final = frozenset((*range(0x81, 0x90), *range(0x91, 0xA
 
 @dataclass(frozen=True, slots=True)
 class BodyHints:
-    """The message properties that are used to choose a decoder for the body.
-
-    `queues` holds the name of the message's current queue and, if the message was dead-lettered, its original queue.
-    """
+    """The properties that select a decoder. `queues` has the current queue and, after dead-lettering, the original."""
 
     content_type: str = ""
     content_encoding: str = ""
@@ -51,7 +48,6 @@ class BodyHints:
 
     @property
     def has_text_content_type(self) -> bool:
-        """Whether the content type is JSON, XML or text."""
         return self.media_type.startswith("text/") or "json" in self.media_type or "xml" in self.media_type
 
 
@@ -77,8 +73,6 @@ def _decode_hints(texts: tuple[bytes, ...], raw_headers: tuple[tuple[bytes, byte
 
 @dataclass(frozen=True, slots=True)
 class Decoder:
-    """A decoder for one body format, such as Protobuf, with an optional schema and type name."""
-
     format: BodyFormat
     schema: Schema | None = None
     type_name: str = ""
@@ -128,7 +122,6 @@ class Decoders:
     by_type: Mapping[str, Decoder]
 
     def select_decoder(self, hints: BodyHints) -> Decoder | None:
-        """Choose a decoder based on the decoding rules and the message's properties, or return None."""
         for_content_type = self._find_decoder_by_rule(
             DecodingRule.Match.CONTENT_TYPE, (hints.content_type, hints.media_type)
         )

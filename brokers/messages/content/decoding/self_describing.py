@@ -87,10 +87,7 @@ def _check_messagepack_against_limits(
 
 
 def decode_cbor(data: bytes) -> Any:
-    """Decode a CBOR body. Raises DecodeError.
-
-    Only the CBOR tags for dates, UUIDs and numbers are interpreted.
-    """
+    """Decode a CBOR body. Only the tags for dates, UUIDs and numbers are interpreted. Raises DecodeError."""
     cursor = Cursor(data)
     tags: set[int] = set()
     _check_cbor_against_limits(cursor, DecodeBudget(), tags, 0)

@@ -20,10 +20,7 @@ TOO_DEEP: Final = f"The body is nested more than {MAX_DEPTH} levels deep."
 
 
 class DecodeError(Exception):
-    """A message body can't be decoded.
-
-    The error text must not quote the body, because sensitive data is not masked in errors.
-    """
+    """A body can't be decoded. The error text must not quote the body, because errors are not masked."""
 
 
 class SchemaError(Exception):
@@ -64,10 +61,7 @@ class DecodeBudget:
         self.left = MAX_VALUES
 
     def spend(self, values: int = 1, depth: int = 0) -> None:
-        """Deduct `values` from the number of values that may still be decoded.
-
-        Raises DecodeError if the budget is exceeded or `depth` is over the nesting limit.
-        """
+        """Raise DecodeError if `values` exceeds the remaining budget, or `depth` the nesting limit."""
         self.left -= values
         if self.left < 0:
             raise DecodeError(TOO_MANY)
@@ -76,21 +70,16 @@ class DecodeBudget:
 
 
 class Cursor:
-    """Reads a message body byte by byte.
-
-    Decoders use it to check size and nesting depth before a library allocates memory for the body.
-    """
+    """Reads a body byte by byte, so that a decoder can check size and depth before a library allocates memory."""
 
     def __init__(self, data: bytes, at: int = 0) -> None:
         self.data, self.at = data, at
 
     @property
     def remaining_bytes(self) -> int:
-        """The number of unread bytes."""
         return len(self.data) - self.at
 
     def skip(self, size: int) -> None:
-        """Advance by `size` bytes."""
         if not 0 <= size <= len(self.data) - self.at:
             raise DecodeError(f"The value at byte {self.at:,} has an invalid length or is truncated.")
         self.at += size

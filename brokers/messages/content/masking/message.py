@@ -60,10 +60,7 @@ class MaskedMessage:
 
 
 def mask_message(message: RawMessage, body: Body, rules: Rules) -> MaskedMessage:
-    """Mask the sensitive values in a message and its decoded body.
-
-    See `Rules.hides_unreadable` for content that can't be checked.
-    """
+    """Mask a message and its decoded body. See `Rules.hides_unreadable` for content that can't be checked."""
     try:
         return _mask_all_parts(message, body, rules)
     except TooComplexError:
@@ -119,10 +116,9 @@ def _encode_masked_properties(properties: codec.Properties) -> bytes:
 
 
 def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, ...]:
-    """Return the masking paths that start with `part`, with that prefix removed.
+    """Return the paths inside "headers" or "properties", such as `token` for `headers.token`.
 
-    `part` is "headers" or "properties". For example, `headers.token` becomes `token`. A path that is just `headers` is
-    left out, because it refers to a body field with that name.
+    A path that is just `headers` is left out, because it refers to a body field with that name.
     """
     return tuple(path[1:] for path in rules.paths if path[0] == part and len(path) > 1)
 
@@ -148,10 +144,7 @@ def _get_body_value(body: Body, rules: Rules) -> Any:
 
 
 def _build_masked_body(body: Body, value: Any, rules: Rules, original: bytes) -> Body:
-    """Return a copy of `body` with its content replaced by the already masked `value`.
-
-    If nothing was masked, return the original body.
-    """
+    """Return a copy of `body` with the already masked `value`, or `body` itself if nothing was masked."""
     if must_hide_body(body, rules):
         return Body(BodyForm.HIDDEN, compression=body.compression, remark=f"{body.remark} {_BINARY}".strip())
     if body.is_structured:
@@ -202,10 +195,7 @@ def _must_drop_duplicate_keys(body: Body, rules: Rules) -> bool:
 
 
 def _update_php_string_length_prefix(string: re.Match[bytes]) -> bytes:
-    """Update the length prefix of a PHP-serialized string after masking.
-
-    With the wrong length, a Symfony Messenger message could no longer be parsed.
-    """
+    """With the length from before masking, a Symfony Messenger message could no longer be parsed."""
     text = string[1]
     if MASK.encode() not in text:
         return string[0]

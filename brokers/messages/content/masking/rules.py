@@ -96,7 +96,6 @@ class Rules:
         self.should_mask_name_in = lru_cache(maxsize=8192)(self._matches_nested_name)
 
     def should_mask_field(self, name: str) -> bool:
-        """Return whether any masking rule matches this field name."""
         return self._names is not None and self._cached_match(name[-MAX_NAME:])
 
     def should_mask_field_in_text(self, name: str) -> bool:
@@ -153,10 +152,7 @@ def _enter_field(paths: tuple[Path, ...], name: str) -> tuple[Path, ...]:
 
 
 def get_masking_paths_inside_array_item(paths: tuple[Path, ...], index: int) -> tuple[Path, ...]:
-    """Return the masking paths that apply inside an array item, relative to that item.
-
-    A path without an array index applies to every item.
-    """
+    """Return the paths that apply inside an array item, relative to it. A path without an index applies to all."""
     if not paths:
         return paths
     return (

@@ -13,10 +13,7 @@ _LOOKUP_COST: Final = 50
 
 
 def find_substrings(text: str, needles: Collection[str], effort: WorkBudget) -> Iterator[tuple[int, str]]:
-    """Yield each occurrence of a needle and its position. Needles have at least 2 characters.
-
-    Raises TooComplexError.
-    """
+    """Yield each occurrence of a needle and its position. Needles have 2 or more characters. Raises TooComplexError."""
     for width, group in (
         (_PREFIX, {needle for needle in needles if len(needle) >= _PREFIX}),
         (_SHORT_PREFIX, {needle for needle in needles if len(needle) < _PREFIX}),

@@ -49,19 +49,13 @@ class TooComplexError(Exception):
 
 
 class WorkBudget:
-    """Limits the work spent on masking one message.
-
-    The limit is a number of operations, not a timeout, so that a slow or busy machine gives the same result.
-    """
+    """Limits the work of masking one message. Unlike a timeout, it gives the same result on a slow or busy machine."""
 
     def __init__(self) -> None:
         self._left = _MAX_STEPS
 
     def spend(self, steps: int = 1, *, characters: int = 0) -> None:
-        """Deduct `steps` operations and the cost of scanning `characters` characters from the budget.
-
-        Raises TooComplexError if the budget is exceeded.
-        """
+        """Deduct `steps` operations and the cost of scanning `characters` characters. Raises TooComplexError."""
         self._left -= steps + characters // _CHARACTERS_PER_STEP
         if self._left < 0:
             raise TooComplexError
@@ -93,10 +87,7 @@ def find_detector_matches(text: str, detector: Detector, effort: WorkBudget) -> 
 
 
 def find_sensitive_field_values(text: str, rules: Rules, effort: WorkBudget) -> Iterator[Span]:
-    """Yield the positions of sensitive field values in text such as JSON, XML, query strings and logs.
-
-    Raises TooComplexError.
-    """
+    """Yield the spans of sensitive field values in JSON, XML, query strings, logs and so on. Raises TooComplexError."""
     if not rules.may_mask_field_in(text):
         return
     names = set(_NAME.findall(text)) if ":" in text or "=" in text else set()
@@ -176,10 +167,7 @@ def _find_sensitive_pair_values(text: str, rules: Rules, effort: WorkBudget) -> 
 
 
 def _find_value_bounds(text: str, start: int, effort: WorkBudget) -> Span:
-    """Return the start and end positions of the field value that begins at `start` in the text.
-
-    If the value's closing quote or bracket is missing, the value extends to the end of the text.
-    """
+    """Return the span of the value at `start`. Without its closing quote or bracket, it extends to the text's end."""
     if opening := _QUOTE.match(text, start):
         quote, start = opening[1], opening.end()
         if quote in _QUOTED:
@@ -257,10 +245,7 @@ def _find_match_end(pattern: re.Pattern[str], text: str, start: int) -> int:
 
 
 def mask_text_ranges(text: str, spans: Iterable[Span]) -> tuple[str, int]:
-    """Mask the given ranges of a text, merging any that overlap.
-
-    Return the masked text and the number of replacements.
-    """
+    """Return the masked text and the number of replacements. Overlapping ranges are merged."""
     parts: list[str] = []
     at = 0
     for start, end in sorted(span for span in spans if span[0] < span[1]):

@@ -85,10 +85,7 @@ class _ReadableTexts(list[str]):
 
 
 class ValueMasker:
-    """Masks the sensitive values in one message.
-
-    Masking raises TooComplexError if it would take too long.
-    """
+    """Masks the sensitive values in one message. Raises TooComplexError if that would take too long."""
 
     def __init__(self, rules: Rules) -> None:
         self.count = 0
@@ -120,10 +117,9 @@ class ValueMasker:
         ]
 
     def mask_fields(self, value: Any, paths: tuple[Path, ...]) -> Any:
-        """Return `value` with its sensitive fields masked. Only the containers that change are copied.
+        """Mask the fields that match a rule by name, or are at one of the `paths`, which are relative to `value`.
 
-        A field is sensitive if its name matches a rule, or if it is at one of the `paths`, which are relative to
-        `value`.
+        Only the containers that change are copied.
         """
         if () in paths:
             return self._mask_whole_value(value)
@@ -267,10 +263,7 @@ class ValueMasker:
             self._secrets.add(data[:_MAX_REMEMBERED_BYTES].decode(errors="replace"), is_guess=True)
 
     def _compute_masked_strings(self, texts: list[str]) -> dict[str, tuple[str, int]]:
-        """Mask the sensitive data in each string of the message.
-
-        Return {original string: (masked string, number of replacements)} for the strings that changed.
-        """
+        """Return {original string: (masked string, number of replacements)} for the strings that masking changes."""
         spans = self._spans
         for text in [text for text in texts if ":" in text or "=" in text or "<" in text]:
             for start, end in find_sensitive_field_values(text, self._rules, self._effort):
@@ -297,10 +290,7 @@ class ValueMasker:
                         yield text, span
 
     def _remember_secret_from_text(self, fragment: str) -> None:
-        """Remember a secret that was found in text, so that it is also masked elsewhere in the message.
-
-        If the secret is a JSON object or an XML element, the values inside it are remembered too.
-        """
+        """Remember a secret, and the values inside it if it is JSON or XML, so that they are masked elsewhere too."""
         self._secrets.add_escaped(fragment)
         for match in _QUOTED_VALUE.finditer(fragment):
             self._effort.spend(2)
