@@ -231,26 +231,21 @@ def mark_pending_messages_as_possibly_sent(job_id: int) -> list[int]:
 
 
 def iter_logged_messages(
-    job_id: int,
-    outcomes: Iterable[MessageOutcome] | None = None,
-    which: Q | None = None,
-    *,
-    newest_first: bool = False,
+    job_id: int, outcomes: Iterable[MessageOutcome] | None = None, which: Q | None = None
 ) -> Iterator[LoggedMessage]:
-    """Yield the messages in a replay's log, oldest first unless `newest_first` is true.
+    """Yield the messages in a replay's log, oldest first.
 
     Pass `outcomes` to get only messages with those outcomes. `which` is an optional Q object that selects whole
     batches of messages.
     """
     chosen = None if outcomes is None else frozenset(outcomes)
-    batches = LedgerBatch.objects.filter(which or Q(), job_id=job_id).order_by("-number" if newest_first else "number")
+    batches = LedgerBatch.objects.filter(which or Q(), job_id=job_id).order_by("number")
     for batch in batches.iterator(chunk_size=50):
         codes = bytes(batch.outcomes)
         if chosen is not None and chosen.isdisjoint(codes):
             continue
         entries = _decoder.decode(bytes(batch.entries))
-        places = range(len(entries) - 1, -1, -1) if newest_first else range(len(entries))
-        for place in places:
+        for place, entry in enumerate(entries):
             outcome = MessageOutcome(codes[place])
             if chosen is None or outcome in chosen:
-                yield LoggedMessage(batch.number, place, entries[place], outcome, batch.written_ms, batch.settled_ms)
+                yield LoggedMessage(batch.number, place, entry, outcome, batch.written_ms, batch.settled_ms)

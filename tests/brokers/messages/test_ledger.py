@@ -90,14 +90,13 @@ def test_counts_cover_all_batches(job):
     assert [ledger.count_messages_archived_by_job(job, progress) for progress in ({}, {"at_limit": 3})] == [2, 5]
 
 
-def test_messages_are_filtered_and_listed_in_either_order(job):
-    def list_positions(*filters, **options):
-        return [(message.batch, message.place) for message in ledger.iter_logged_messages(job, *filters, **options)]
+def test_messages_are_filtered_and_listed_oldest_first(job):
+    def list_positions(*filters):
+        return [(message.batch, message.place) for message in ledger.iter_logged_messages(job, *filters)]
 
     log_batch(job, 2, DOUBT, DOUBT)
     log_batch(job, 1, SENT)
     log_batch(job, 0, SENT, DOUBT)
     assert list_positions([DOUBT]) == [(0, 1), (2, 0), (2, 1)]
-    assert list_positions([DOUBT], newest_first=True) == [(2, 1), (2, 0), (0, 1)]
     assert list_positions(None, Q(number=1)) == [(1, 0)]
     assert list_positions([]) == []

@@ -14,7 +14,6 @@ from brokers.messages.content.replay_headers import read_replay_id
 from brokers.messages.ledger import dead_lettered_again
 from brokers.messages.reading.peek.peeking import peek_queue
 from brokers.messages.reading.peek.report import PeekedMessage, PeekReport
-from brokers.messages.reading.peek.streams import Start
 from brokers.registry.models import Broker
 
 # Messages in any further groups only count as matches.
@@ -66,7 +65,6 @@ def peek_and_group_messages(
     vhost: str,
     queue: str,
     max_count: int,
-    offset: Start = None,
     *,
     which: PeekFilter | None = None,
     by_whom: str = "",
@@ -83,9 +81,7 @@ def peek_and_group_messages(
         sent_by[read_replay_id(message.raw.properties)] += 1
         scanner.add(message)
 
-    peek = peek_queue(
-        broker, vhost, queue, max_count, offset, by_whom=by_whom, allow_policy=allow_policy, each=add_message
-    )
+    peek = peek_queue(broker, vhost, queue, max_count, by_whom=by_whom, allow_policy=allow_policy, each=add_message)
     # Tell earlier replays which of their messages have failed again.
     dead_lettered_again.record_repeated_failure_counts(sent_by, broker.pk, vhost, queue)
     return scanner.build_result(peek)

@@ -108,7 +108,6 @@ class PeekRun:
                 if reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE):
                     self.hold.end_read()
                 self.connection.process_events()
-            self.report.held_s = clock.monotonic() - began
         if self.info.facts.queue_type == "quorum":
             self.report.order_kept = self.held_count + self.report.archived >= before
             head_count, left = self.head_count, None if ready is None else ready - self.report.archived

@@ -50,7 +50,6 @@ class PeekReport:
     messages: list[PeekedMessage] = field(default_factory=list)
     count: int = 0
     archived: int = 0
-    held_s: float = 0.0
     fewer: str = ""
     must_archive: bool = False
     order_kept: bool = True

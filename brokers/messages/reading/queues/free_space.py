@@ -49,10 +49,10 @@ def uses_reject_publish_dlx(queue: Queue) -> bool:
         bool(get_limits_that_reject_messages(queue))
         and _get_effective_setting(queue, "overflow") == "reject-publish-dlx"
     )
-    return rejects and has_dead_letter_exchange(queue)
+    return rejects and _has_dead_letter_exchange(queue)
 
 
-def has_dead_letter_exchange(queue: Queue) -> bool:
+def _has_dead_letter_exchange(queue: Queue) -> bool:
     """Return whether an argument or a policy gives a queue a dead-letter exchange."""
     return _get_effective_setting(queue, "dead-letter-exchange") is not None
 

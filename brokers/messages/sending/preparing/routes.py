@@ -13,7 +13,6 @@ from functools import cached_property
 from brokers.messages.reading.queues.free_space import (
     get_length_limits,
     get_limits_that_reject_messages,
-    has_dead_letter_exchange,
     uses_reject_publish_dlx,
 )
 from brokers.messages.reading.queues.planning import STOPPED_STATES
@@ -37,7 +36,6 @@ class TargetQueue:
     is_stopped: bool = False
     limits: Mapping[str, int] = field(default_factory=dict, compare=False)
     dead_letters: bool = False
-    has_dead_letter_exchange: bool = False
     capacity: Mapping[str, int] = field(default_factory=dict, compare=False)
     ttl_ms: int | None = None
     # RabbitMQ deletes the queue once it has been unused for this long.
@@ -124,7 +122,6 @@ class Routes:
                 is_stopped=queue.state in STOPPED_STATES,
                 limits=get_limits_that_reject_messages(queue),
                 dead_letters=uses_reject_publish_dlx(queue),
-                has_dead_letter_exchange=has_dead_letter_exchange(queue),
                 # A stream's limits are its retention.
                 capacity={} if queue.type == "stream" else get_length_limits(queue),
                 ttl_ms=settings.ttl_ms,
