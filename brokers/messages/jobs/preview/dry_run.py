@@ -108,10 +108,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         if message.archive_id is not None:
             archived += 1
             return
-        raw = message.raw
-        forecast.add_message(
-            Delivery(0, message.redelivered, raw.exchange, raw.routing_key, raw.properties, raw.body),
-        )
+        forecast.add_message(build_delivery(message.raw, redelivered=message.redelivered))
 
     departed = load_redelivery_tracker(broker, spec.vhost, spec.queue, is_quorum=facts.queue_type == "quorum")
     with _open_forecast(spec, broker, target, departed) as forecast:

@@ -8,6 +8,7 @@ from typing import Final
 
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.selection import SelectedMessages
+from brokers.messages.jobs.sources.stored_source import build_delivery
 from brokers.messages.models import Scan
 from brokers.rabbitmq.amqp.channel import Delivery
 
@@ -40,9 +41,8 @@ class ScanSelectionSummary:
         weights = self._choose_rows(rows)
         chosen = sorted(weights)
         for row, stored in zip(chosen, iter_messages(self.scan, self.selected.index, chosen), strict=True):
-            raw = stored.raw
             if stored.has_content:
-                yield Delivery(0, False, raw.exchange, raw.routing_key, raw.properties, raw.body), weights[row]
+                yield build_delivery(stored.raw), weights[row]
 
     def _choose_rows(self, rows: list[int]) -> dict[int, int]:
         classes = self._classify(rows, ["group", "route", "replays"])
