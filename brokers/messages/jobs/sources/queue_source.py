@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from brokers.core import clock
 from brokers.messages.errors import ReplayError
@@ -42,35 +42,28 @@ _REORDERING_S = 45.0
 _IDLE_S, _BLOCKED_S = 3.0, 60.0
 
 
+@dataclass(eq=False)
 class QueueSource:
     """A locked queue that provides messages to a replay. Call `open` before reading."""
 
-    def __init__(
-        self,
-        broker: Broker,
-        vhost: str,
-        queue: str,
-        by_whom: str,
-        info: facts.QueueInfo,
-        plan: PeekPlan,
-        hold: queue_lock.QueueLock,
-        *,
-        archive: ArchiveTarget | None = None,
-    ) -> None:
-        self.queue = queue
-        self.info = info
-        self.plan = plan
-        self.hold = hold
+    broker: Broker
+    vhost: str
+    queue: str
+    by_whom: str
+    info: facts.QueueInfo
+    plan: PeekPlan
+    hold: queue_lock.QueueLock
+    archive: ArchiveTarget | None
+
+    def __post_init__(self) -> None:
         # The numbers of messages read, requeued, removed, and archived at their delivery limit.
         self.read_count = self.kept = self.gone = self.stored = 0
-        self._broker, self._vhost, self._by_whom = broker, vhost, by_whom
         self._highest_count = 0
-        self._requeued_before = min(hold.requeued_count, info.record.messages or hold.requeued_count)
+        self._requeued_before = min(self.hold.requeued_count, self.info.record.messages or self.hold.requeued_count)
         self._progressed_at = clock.monotonic()
         self._cut_short_by: MemoryLimit | None = None
         self._reader: Reader | None = None
         self._publishing: Connection | None = None
-        self._archive = archive
         self._was_stopped_by_archive = False
         self._unplanned_reason = ""
 
@@ -93,7 +86,7 @@ class QueueSource:
         parks = self.info.facts.is_unsafe_to_cancel_consumer
         budget = self.hold.open_memory_budget(self.info, REPLAY_SHARE)
         self._publishing = publishing if is_same_broker else None
-        survey = QueueSurvey(self.hold, self.info, [connection, publishing], self._by_whom)
+        survey = QueueSurvey(self.hold, self.info, [connection, publishing], self.by_whom)
         protocols = survey.choose_protocols(max_count, resolved_job_id)
         self.stored += survey.archived
         self._unplanned_reason = survey.fewer
@@ -166,7 +159,7 @@ class QueueSource:
         if is_waiting and self.reader.is_contributing_to_alarm():
             # The replay retries after this error.
             raise UnreachableError(
-                ErrorKind.REFUSED_REQUEST, f"{self._broker.name} has a memory alarm.", "Free up memory on the node."
+                ErrorKind.REFUSED_REQUEST, f"{self.broker.name} has a memory alarm.", "Free up memory on the node."
             )
 
     @property
@@ -176,8 +169,8 @@ class QueueSource:
 
     def require_complete_read(self) -> None:
         """Raise ReplayError if the memory budget or a full archive ended the read early. Call this after `finish`."""
-        if self._archive is not None and self._was_stopped_by_archive:
-            self._archive.require_space()
+        if self.archive is not None and self._was_stopped_by_archive:
+            self.archive.require_space()
         if self._cut_short_by:
             raise self._build_memory_error(self._cut_short_by)
         if self._unplanned_reason and not self.gone:
@@ -205,17 +198,17 @@ class QueueSource:
 
         If the job's target is the archive, also store the messages there.
         """
-        if self._archive is not None and messages:
-            self._archive.store([message.source for message in messages if message.outcome is MessageOutcome.DELETED])
+        if self.archive is not None and messages:
+            self.archive.store([message.source for message in messages if message.outcome is MessageOutcome.DELETED])
         return messages
 
     def record_outcomes(self, batch: Batch) -> None:
-        if self._archive is not None:
-            self._archive.finish_batch(batch)
+        if self.archive is not None:
+            self.archive.finish_batch(batch)
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Acknowledge the messages."""
-        if self._archive is not None and self._archive.full_reason and self.reader.left > 0:
+        if self.archive is not None and self.archive.full_reason and self.reader.left > 0:
             # Otherwise, each ack would trigger another delivery.
             self._was_stopped_by_archive = True
             self.stop()
@@ -291,7 +284,7 @@ class QueueSource:
             self.info, facts=replace(self.info.facts, highest_count=storage.read_delivery_count(message) or 0)
         )
         self.info, self.plan = apply_temporary_policy(
-            self.hold, *decide_from_info(self._broker, info, allow_policy=True)
+            self.hold, *decide_from_info(self.broker, info, allow_policy=True)
         )
         self.reader.set_prefetch(self.prefetch_count)
 
@@ -303,7 +296,7 @@ class QueueSource:
     def _hold_or_archive_message(self, consumer: ConsumerChannel, message: Delivery, why: str) -> None:
         if not self._can_requeue(message):
             note = self.hold.build_archive_note(message, why)
-            storage.store_messages(self._broker, self._vhost, self.queue, [message], self._by_whom, [note])
+            storage.store_messages(self.broker, self.vhost, self.queue, [message], self.by_whom, [note])
             self.stored += 1
             self.gone += 1
             self.reader.acknowledge(consumer, [message.tag])

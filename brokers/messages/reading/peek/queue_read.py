@@ -1,7 +1,7 @@
 """Reads messages from a locked classic or quorum queue without acknowledging them, and requeues them in order."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from brokers.core import clock
 from brokers.messages.reading import queue_lock
@@ -49,37 +49,29 @@ def compute_prefetch(plan: PeekPlan, info: facts.QueueInfo) -> int:
     return max(1, min(WINDOW, BYTES_AT_MOST // max(1, info.mean_size or 1)))
 
 
+@dataclass(eq=False)
 class PeekRun:
     """A single peek at a classic or quorum queue."""
 
-    def __init__(
-        self,
-        info: facts.QueueInfo,
-        connection: Connection,
-        report: PeekReport,
-        add: Callable[[PeekedMessage], None],
-        by_whom: str,
-        most: int | None,
-        hold: queue_lock.QueueLock,
-        protocols: ReadProtocols,
-    ) -> None:
-        self.broker = hold.broker
-        self.vhost = hold.vhost
-        self.queue = hold.queue
-        self.protocols = protocols
-        self.info = info
-        self.connection = connection
-        self.report = report
-        self.add = add
-        self.by_whom = by_whom
-        self.max_bytes = most
-        self.hold = hold
-        self.budget = hold.open_memory_budget(info, PEEK_SHARE)
+    info: facts.QueueInfo
+    connection: Connection
+    report: PeekReport
+    add: Callable[[PeekedMessage], None]
+    by_whom: str
+    max_bytes: int | None
+    hold: queue_lock.QueueLock
+    protocols: ReadProtocols
+
+    def __post_init__(self) -> None:
+        self.broker = self.hold.broker
+        self.vhost = self.hold.vhost
+        self.queue = self.hold.queue
+        self.budget = self.hold.open_memory_budget(self.info, PEEK_SHARE)
         # The number of messages to show. Any others are read only to preserve their order.
         self.to_show = 0
         self.held_count = 0
         self.head_count: int | None = None
-        self.guard = report.plan.guard
+        self.guard = self.report.plan.guard
         self.has_tried_safety_queue = False
         self.bytes = 0
 

@@ -35,25 +35,22 @@ class ReplayLimits:
     reads_all: bool = False
 
 
+@dataclass(eq=False)
 class MessageIntake:
     """Sorts one pass's messages into `ready`, `arrived` and `redelivered`. The others stay in the source."""
 
-    def __init__(
-        self,
-        job_id: int,
-        source: MessageSource,
-        preparer: Preparer,
-        message_filter: ReplayFilter,
-        keys: PreviousReplayKeys,
-        departures: RedeliveryTracker,
-        limits: ReplayLimits,
-        exchanges: TargetExchanges,
-        channel: Publisher,
-        risks: RiskCheck,
-    ) -> None:
-        self.source = source
-        self.preparer = preparer
-        self.limits = limits
+    job_id: int
+    source: MessageSource
+    preparer: Preparer
+    message_filter: ReplayFilter
+    keys: PreviousReplayKeys
+    departures: RedeliveryTracker
+    limits: ReplayLimits
+    exchanges: TargetExchanges
+    channel: Publisher
+    risks: RiskCheck
+
+    def __post_init__(self) -> None:
         # The numbers of new messages selected, and of all new messages read.
         self.taken = 0
         self.examined = 0
@@ -64,15 +61,8 @@ class MessageIntake:
         self.arrived: dict[tuple[int, int], SourceMessage] = {}
         # Messages that seem to have been sent already. They get a safety copy, then are removed from the source.
         self.redelivered: list[SourceMessage] = []
-        self._job_id = job_id
-        self._filter = message_filter
-        self._keys = keys
-        self._departures = departures
-        self._exchanges = exchanges
-        self._channel = channel
-        self._risks = risks
         # The number of this pass's first batch, which makes its publish IDs unique.
-        self._first = ledger.get_next_batch_number(job_id)
+        self._first = ledger.get_next_batch_number(self.job_id)
         self._keys_made = 0
 
     @property
@@ -87,11 +77,11 @@ class MessageIntake:
             if not is_stopping and not self.has_read_enough:
                 self.source.read_one_more()
             return
-        if not self._filter.is_selected(incoming.raw):
+        if not self.message_filter.is_selected(incoming.raw):
             self.examined += 1
             self.source.keep_messages((incoming,), NOT_CHOSEN)
             return
-        verdict = self._departures.classify(incoming.raw, incoming.digest)
+        verdict = self.departures.classify(incoming.raw, incoming.digest)
         outcome = verdict.outcome
         if verdict.line is not None:
             # The ledger already lists it as in doubt, undelivered or held back.
@@ -99,7 +89,7 @@ class MessageIntake:
                 self.arrived[verdict.line] = incoming
             else:
                 self.source.keep_messages(
-                    (incoming,), verdict.note or f"Replay {self._job_id}: {MessageOutcome(outcome or 0).description}"
+                    (incoming,), verdict.note or f"Replay {self.job_id}: {MessageOutcome(outcome or 0).description}"
                 )
             return
         if outcome is MessageOutcome.SENT:
@@ -120,7 +110,7 @@ class MessageIntake:
         If the message is not selected or enough messages have been accepted already, it stays in the source.
         """
         self.examined += 1
-        if self.taken >= self.limits.wanted or not self._filter.try_claim_digest(incoming.digest):
+        if self.taken >= self.limits.wanted or not self.message_filter.try_claim_digest(incoming.digest):
             self.source.keep_messages((incoming,), NOT_CHOSEN)
             return False
         self.taken += 1
@@ -133,11 +123,11 @@ class MessageIntake:
         outcome = verdict.outcome
         note = verdict.note
         self._keys_made += 1
-        key = self._keys.pop_key(incoming.digest)
+        key = self.keys.pop_key(incoming.digest)
         outgoing = self.preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
         if outcome is None:
             outcome, note = self._get_initial_outcome(incoming.raw, outgoing)
-            self._risks.add(outgoing, is_sent=not note)
+            self.risks.add(outgoing, is_sent=not note)
         entry = Entry(
             incoming.digest,
             outgoing.exchange,
@@ -163,21 +153,21 @@ class MessageIntake:
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
 
     def _get_initial_outcome(self, message: Delivery, outgoing: Outgoing) -> tuple[MessageOutcome, str]:
-        if obstacle := self._risks.find_obstacle(message, outgoing):
+        if obstacle := self.risks.find_obstacle(message, outgoing):
             return MessageOutcome.HELD, obstacle
         if self.preparer.deletes:
             return MessageOutcome.DELETED, ""
-        if not self._channel.can_publish(outgoing.properties):
+        if not self.channel.can_publish(outgoing.properties):
             return MessageOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
         if outgoing.destination.is_own_route:
             return self._set_up_route(outgoing.destination)
-        if not self._exchanges.exists(outgoing.exchange):
+        if not self.exchanges.exists(outgoing.exchange):
             return MessageOutcome.UNROUTABLE, "The exchange does not exist."
         return MessageOutcome.INTENT, ""
 
     def _set_up_route(self, destination: Destination) -> tuple[MessageOutcome, str]:
         try:
-            if self._exchanges.set_up_route(destination):
+            if self.exchanges.set_up_route(destination):
                 return MessageOutcome.INTENT, ""
         except ExchangeLimitError as error:
             return MessageOutcome.HELD, explain_key_obstacle(error.detail, must_keep_key=destination.must_keep_key)

@@ -1,7 +1,7 @@
 """Chooses a route that delivers a message to one queue, and through which that queue's consumer can retry it."""
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import Final
 
@@ -20,20 +20,16 @@ from brokers.rabbitmq.own_queues import is_replay_exchange
 _MAX_NAMED: Final = 5
 
 
+@dataclass(eq=False)
 class QueueRouteChooser:
     """Without `exchanges` and `consumers`, all permissions are assumed. The methods raise BrokerError."""
 
-    def __init__(
-        self,
-        target: Target,
-        paths: MessagePaths,
-        exchanges: TargetExchanges | None,
-        consumers: TargetConsumers | None,
-    ) -> None:
-        self._target = target
-        self._paths = paths
-        self._exchanges = exchanges
-        self._consumers = consumers
+    target: Target
+    paths: MessagePaths
+    exchanges: TargetExchanges | None
+    consumers: TargetConsumers | None
+
+    def __post_init__(self) -> None:
         self._can_bind_private_key = cache(self._check_private_key)
 
     def choose(self, queue: str, source: Source, arrival: Address) -> Destination:
@@ -52,9 +48,9 @@ class QueueRouteChooser:
             return self.check_retries(by_name, source)
         exchange, key = received
         must_keep_key = self._would_drop(queue, queue.encode(), source, arrival)
-        if self._paths.reaches_only(received, queue) and not _is_own(exchange) and self._may_publish(received):
+        if self.paths.reaches_only(received, queue) and not _is_own(exchange) and self._may_publish(received):
             return Destination(exchange, key, queue, must_keep_key=must_keep_key)
-        if must_keep_key or self._target.keep_routing_key:
+        if must_keep_key or self.target.keep_routing_key:
             return self.check_retries(self._keep_key(queue, key, must_keep_key=must_keep_key), source)
         destination = self.check_retries(by_name, source)
         if not destination.held and not destination.unanswered_queue:
@@ -69,7 +65,7 @@ class QueueRouteChooser:
 
     def check_retries(self, destination: Destination, source: Source) -> Destination:
         """Hold a message back if its consumer's retry would be refused, and mark it if that is unknown."""
-        consumers = self._consumers
+        consumers = self.consumers
         queue = destination.queue
         if consumers is None or destination.held or self.is_storage(queue, source):
             return destination
@@ -87,32 +83,32 @@ class QueueRouteChooser:
 
     def is_storage(self, queue: str, source: Source) -> bool:
         """Return whether nothing suggests that an application processes a queue's messages."""
-        queues = self._paths.topology.queues
+        queues = self.paths.topology.queues
         # The topology is empty if Warren may not read it.
         if queue == source.queue and (queue in queues or not queues):
             return False
         if queue not in queues:
             return True
-        return self._consumers is None or not self._consumers.has_application(queue)
+        return self.consumers is None or not self.consumers.has_application(queue)
 
     def _keep_key(self, queue: str, key: bytes, *, must_keep_key: bool) -> Destination:
         by_name = Destination(b"", queue.encode(), queue, must_keep_key=must_keep_key)
         if key == queue.encode():
             return by_name
-        obstacle = self._exchanges.find_obstacle(queue) if self._exchanges else ""
+        obstacle = self.exchanges.find_obstacle(queue) if self.exchanges else ""
         if not obstacle:
             return replace(by_name, exchange=name_replay_route(queue), routing_key=key, uses_replay_exchange=True)
-        if self._target.is_key_optional and not must_keep_key:
+        if self.target.is_key_optional and not must_keep_key:
             return by_name
         return Destination(held=explain_key_obstacle(obstacle, must_keep_key=must_keep_key))
 
     def _may_publish(self, address: Address) -> bool:
-        return self._exchanges is None or self._exchanges.may_publish(address)
+        return self.exchanges is None or self.exchanges.may_publish(address)
 
     def _check_private_key(self, exchange: bytes, queue: str) -> bool:
-        if _is_own(exchange) or not self._paths.could_bind_privately((exchange, name_replay_route(queue)), queue):
+        if _is_own(exchange) or not self.paths.could_bind_privately((exchange, name_replay_route(queue)), queue):
             return False
-        return self._exchanges is None or self._exchanges.may_bind_private_key(exchange, queue)
+        return self.exchanges is None or self.exchanges.may_bind_private_key(exchange, queue)
 
     def _list_usual_routes(self, queue: str, source: Source, new_key: bytes) -> list[Address]:
         """Return the routes through which the queue's consumer gets such a message from its own application."""
@@ -120,17 +116,17 @@ class QueueRouteChooser:
         if received and queue == source.queue and not _is_own(received[0]):
             return [received if received[0] else (b"", queue.encode())]
         key = received[1] if received else new_key
-        return [(exchange, key) for exchange in self._paths.list_bound_exchanges(queue)] or [(b"", queue.encode())]
+        return [(exchange, key) for exchange in self.paths.list_bound_exchanges(queue)] or [(b"", queue.encode())]
 
     def _is_same_but_for_key(self, route: Address, usual: list[Address]) -> bool:
         """Only a topic exchange has permissions on routing keys."""
         exchange = route[0]
-        kind = self._paths.topology.router.get_exchange_type(exchange.decode(errors="replace"))
+        kind = self.paths.topology.router.get_exchange_type(exchange.decode(errors="replace"))
         return kind != "topic" and any(exchange == other for other, _ in usual)
 
     def _would_drop(self, queue: str, new_key: bytes, source: Source, arrival: Address) -> bool:
         """Return whether a message that fails again needs its original key to reach a queue."""
-        paths = self._paths
+        paths = self.paths
         _, key = source.received or arrival
         if paths.find_dead_end(queue, new_key) is not None and paths.find_dead_end(queue, key) is None:
             return True
@@ -154,8 +150,8 @@ class QueueRouteChooser:
             problem = f"Warren can’t check whether its user may write to {exchange}"
             remedy = "Give it that permission, and answer that it may write there."
         parts = [f"The consumer of {queue} could lose a retry, because {problem}.", remedy]
-        others = self._paths.find_receivers(source.received) - {queue} if source.received else frozenset()
-        if others and self._target.kind == "own_queue":
+        others = self.paths.find_receivers(source.received) - {queue} if source.received else frozenset()
+        if others and self.target.kind == "own_queue":
             names = format_truncated_list(sorted(others)[:_MAX_NAMED], len(others))
             parts.append(f"The original exchange would also send copies to {names}.")
         needed = tuple(msgspec.structs.replace(row, write=row.write + addition) for row in access.refused)
