@@ -41,10 +41,7 @@ def delete_attachments(job_ids: Collection[int]) -> None:
 
 
 def load_attachment(job: Job, spec: Spec) -> Attachment:
-    """Load the message selection or edited message that was stored for a replay.
-
-    Return an empty attachment if the replay uses neither. Raises ReplayError if it needs one that is no longer stored.
-    """
+    """Return an empty attachment if the replay has none. Raises ReplayError if its attachment is no longer stored."""
     if not spec.select.from_scan and not spec.is_edited and not spec.has_archive_ids:
         return Attachment()
     for data in JobAttachment.objects.filter(job=job).values_list("data", flat=True):
@@ -66,9 +63,6 @@ def resolve_selection(spec: Spec, attachment: Attachment) -> MessageSelection:
 
 
 def delete_unneeded_attachment(job: Job) -> None:
-    """Delete the inputs that were stored for a replay, now that it has finished.
-
-    An edited message is kept while its delivery is unconfirmed, because a user may want to resend it.
-    """
+    """Call this once a replay has finished. An edited message is kept while in doubt, because a user may resend it."""
     if not (job.params.get("is_edited") and job.counts.get("in_doubt")):
         delete_attachments([job.pk])

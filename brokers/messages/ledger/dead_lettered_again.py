@@ -40,10 +40,7 @@ def describe_replay_result(counts: Mapping[str, int]) -> str:
 
 
 def record_repeated_failure_counts(tokens: Counter[str], broker_id: int, vhost: str, queue: str) -> None:
-    """Save how many of each replay's messages failed again.
-
-    `tokens` maps each replay's ID to the number of its messages that are back in the queue.
-    """
+    """`tokens` maps each replay's ID to the number of its messages that have failed again and are back in the queue."""
     source = build_queue_lock_key(broker_id, vhost, queue)
     for token, number in tokens.items():
         if not token:

@@ -88,10 +88,9 @@ def start_job_for_unconfirmed_messages(
 
 
 def copy_outcomes_to_original_replay(settling_job: Job) -> None:
-    """Update a replay's log after a follow-up job has resent or deleted its unconfirmed messages.
+    """Update a replay's log after `settling_job` has resent or deleted its messages in doubt.
 
-    Call this in the transaction that ends the follow-up job, `settling_job`. If any other job is passed, nothing
-    happens.
+    Call this in the transaction that ends `settling_job`. For any other kind of job, nothing happens.
     """
     spec = parse_replay_spec(settling_job.params)
     job = Job.objects.select_for_update().filter(pk=spec.settles.job_id).first() if spec.settles else None

@@ -98,10 +98,7 @@ def assign_cause_to_unconfirmed_batches(
 
 
 def record_batches_blocked_by_alarm(running: RunningJob, batches: list[int]) -> None:
-    """Record that a resource alarm is blocking the batches whose numbers are in `batches`.
-
-    If their confirms never arrive, the alarm is reported as the cause.
-    """
+    """If the confirms of the batches with these numbers never arrive, the resource alarm is reported as the cause."""
     with edit_state(running) as state:
         state.blocked_batches = batches
 
@@ -122,10 +119,7 @@ def record_broker_restart(running: RunningJob, restarted_ms: int | None) -> None
 
 
 def record_search_results(running: RunningJob, results: Mapping[tuple[int, int], TargetSearchResult]) -> None:
-    """Save the results of searching the target queues for unconfirmed messages.
-
-    An earlier result of "not found" is kept, even if the latest search had to be skipped.
-    """
+    """An earlier result of "not found" is kept, even if the latest search of the target queue had to be skipped."""
     records = read_unconfirmed_batch_records(running.progress)
     for (batch, place), result in results.items():
         searches = records.setdefault(batch, UnconfirmedBatchRecord(Cause.UNKNOWN)).searches

@@ -96,12 +96,7 @@ REDELIVERED_NOTE = "It may have been sent before: its queue gave it back after a
 
 
 class Entry(msgspec.Struct, array_like=True, gc=False):
-    """A replayed message and its destination, as stored in the replay's log.
-
-    - `replays` is the number of times the message was replayed before.
-    - `key` is the deduplication key that the replay adds for consumers.
-    - `lasting` is a hash of the message that doesn't change when the message is dead-lettered.
-    """
+    """A replayed message and its destination, as stored in the replay's log."""
 
     digest: bytes
     exchange: bytes
@@ -109,10 +104,13 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     size: int
     redelivered: bool
     delivery_count: int | None
+    # How often the message was replayed before.
     replays: int = 0
     message_id: bytes = b""
     note: str = ""
+    # The deduplication key that the replay adds for consumers.
     key: bytes = b""
+    # A hash of the message that doesn't change when the message is dead-lettered.
     lasting: bytes = b""
     publish_id: bytes = b""
     repeat: Repeat = Repeat.NO
@@ -156,7 +154,6 @@ def log_message_batch(job_id: int, number: int, entries: Sequence[Entry], outcom
 
 
 def save_batch_outcomes(job_id: int, number: int, outcomes: bytes) -> None:
-    """Record the outcome of each message in a batch."""
     LedgerBatch.objects.filter(job_id=job_id, number=number).update(outcomes=outcomes, settled_ms=clock.now_ms())
 
 
@@ -198,7 +195,6 @@ def find_send_ms(job_id: int, publish_id: bytes) -> int | None:
 
 
 def count_outcomes(job_id: int) -> Counter[MessageOutcome]:
-    """Count a replay's messages by outcome."""
     by_code: Counter[int] = Counter()
     for outcomes in LedgerBatch.objects.filter(job_id=job_id).values_list("outcomes", flat=True).iterator():
         by_code.update(bytes(outcomes))
@@ -211,10 +207,7 @@ def count_first_deliveries(job_id: int) -> int:
 
 
 def count_messages_archived_by_job(job_id: int, progress: Mapping[str, Any]) -> int:
-    """Count the messages that a job has archived.
-
-    This includes messages that were not selected but had to be archived because they reached their delivery limit.
-    """
+    """The count includes unselected messages that had to be archived at their delivery limit."""
     return count_outcomes(job_id)[MessageOutcome.DELETED] + load_state(progress).archived_at_limit
 
 
@@ -233,11 +226,7 @@ def mark_pending_messages_as_possibly_sent(job_id: int) -> list[int]:
 def iter_logged_messages(
     job_id: int, outcomes: Iterable[MessageOutcome] | None = None, which: Q | None = None
 ) -> Iterator[LoggedMessage]:
-    """Yield the messages in a replay's log, oldest first.
-
-    Pass `outcomes` to get only messages with those outcomes. `which` is an optional Q object that selects whole
-    batches of messages.
-    """
+    """Yield a replay's logged messages, oldest first. `outcomes` selects messages, and `which` whole batches."""
     chosen = None if outcomes is None else frozenset(outcomes)
     batches = LedgerBatch.objects.filter(which or Q(), job_id=job_id).order_by("number")
     for batch in batches.iterator(chunk_size=50):

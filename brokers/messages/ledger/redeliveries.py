@@ -55,16 +55,11 @@ _CONTENT_LOST: Final = (Place.PUT_BACK, Place.DISCARDED)
 
 @dataclass(frozen=True, slots=True)
 class RedeliveryCheckResult:
-    """The result of checking whether a message was already replayed.
-
-    - `outcome` is what happened to the message earlier, or None if it is new.
-    - `line` is set if the current replay has already read this message once, without removing it. It is the message's
-      position in the replay's log: (batch number, index in batch).
-    """
-
+    # What happened to the message earlier, or None if it is new.
     outcome: MessageOutcome | None = None
     note: str = ""
     repeat: Repeat = Repeat.NO
+    # The message's (batch number, index in batch), if the current replay has read it before without removing it.
     line: tuple[int, int] | None = None
 
 
@@ -74,18 +69,16 @@ _COMES_AGAIN: Final = RedeliveryCheckResult(MessageOutcome.SENT, ledger.REDELIVE
 
 @dataclass(slots=True)
 class RedeliveryTracker:
-    """Recognizes messages that were already replayed, archived or read, by their digests.
+    """Recognizes messages that were already replayed, archived or read, by their digests."""
 
-    - `standing` holds the messages that the current replay read earlier and did not remove from the queue.
-    - `left` holds the messages that were removed from the queue but that the broker may redeliver.
-    - `doubted` holds a warning for each message that another replay may already have sent.
-    - `unflagged` holds the digests in `left` that can come back without the redelivered flag.
-    """
-
+    # The messages that the current replay read earlier and did not remove from the queue.
     standing: defaultdict[bytes, deque[LoggedMessage]] = field(default_factory=lambda: defaultdict(deque))
+    # The messages that were removed from the queue, but that the broker may redeliver.
     # Lists instead of deques, since there can be millions and an empty deque takes 760 bytes.
     left: dict[bytes, list[RedeliveryCheckResult]] = field(default_factory=dict)
+    # A warning for each message that another replay may already have sent.
     doubted: dict[bytes, deque[str]] = field(default_factory=dict)
+    # The digests in `left` that can come back without the redelivered flag.
     unflagged: set[bytes] = field(default_factory=set)
 
     def classify(self, message: Delivery, digest: bytes) -> RedeliveryCheckResult:
@@ -291,10 +284,7 @@ def _iter_redeliverable_messages(job: Job, periods: Sequence[_Period]) -> Iterat
 def _classify_archived_messages(
     broker: Broker, vhost: str, queue: str, periods: Sequence[_Period], *, later: bool
 ) -> Iterator[tuple[bytes, RedeliveryCheckResult]]:
-    """Yield (digest, earlier outcome) for each archived message that the broker may redeliver.
-
-    Pass `later=True` if the broker may have restarted since the current replay began.
-    """
+    """Yield the messages that the broker may redeliver. With `later`, it may have restarted during this replay."""
     rows = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue).exclude(place=Place.COPY)
     rows = rows.filter(Q(acknowledged=False) | _match_periods("archived_ms", periods))
     for digest, place in rows.values_list("digest", "place").iterator():

@@ -64,10 +64,7 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ScanSelectionReference(msgspec.Struct, frozen=True):
-    """Identifies the queue scan in which a user selected the messages to replay.
-
-    The list of selected messages can be large, so it is stored separately.
-    """
+    """The scan in which a user selected messages. Their list can be large, so it is stored separately."""
 
     scan_id: int
     scanned_ms: int
@@ -106,7 +103,6 @@ class MessageSelection(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def group_keys(self) -> tuple[str, ...]:
-        """The keys of the selected groups of similar failures."""
         return self.from_scan.groups if self.from_scan else self.groups
 
     @property

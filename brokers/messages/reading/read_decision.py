@@ -39,8 +39,6 @@ _COUNTED_AFTER_MS = 15_000
 
 
 class ReadDecision(NamedTuple):
-    """A queue's details, and the plan for reading it."""
-
     info: facts.QueueInfo
     plan: PeekPlan
 

@@ -52,15 +52,12 @@ class ReplayMessage(msgspec.Struct, gc=False):
 
 @dataclass(slots=True, eq=False)
 class Batch:
-    """A batch of messages that a replay logs and publishes together.
-
-    `published` becomes true once the batch has been sent. `last_tag` is the delivery tag of the last message sent, or 0
-    if there was none.
-    """
+    """Messages that a replay logs and publishes together."""
 
     number: int
     messages: list[ReplayMessage]
     published: bool = False
+    # The delivery tag of the last message sent, or 0 if there was none.
     last_tag: int = 0
     # The segments with the undo copies of its deleted messages.
     undo_segments: Sequence[int] = ()
@@ -113,31 +110,19 @@ class MessageSource(Protocol):
         """Return the messages that have arrived since the last call. Raises BrokerError."""
 
     def claim_messages(self, messages: list[ReplayMessage]) -> list[ReplayMessage]:
-        """Reserve messages for this replay, and return those that could be reserved.
-
-        This is called in the transaction that adds the messages to the replay's log.
-        """
+        """Return the messages that could be reserved for this replay. This runs in the transaction that logs them."""
 
     def record_outcomes(self, batch: Batch) -> None:
-        """Update the source with the outcomes of a batch of messages.
-
-        This is called in the transaction that saves the outcomes to the replay's log.
-        """
+        """Update the source with a batch's outcomes. This runs in the transaction that saves them to the log."""
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Remove messages from their queue or the archive, after their outcomes have been committed."""
 
     def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
-        """Leave messages in their source instead of replaying them.
-
-        A message that can't be requeued safely is archived instead, with `why` as its note.
-        """
+        """Leave messages in their source. One that can't be requeued safely is archived, with `why` as its note."""
 
     def get_stable_digest(self, message: SourceMessage) -> bytes:
-        """Return a hash that identifies the message even after it has been dead-lettered.
-
-        Sources whose messages can't be dead-lettered return empty bytes.
-        """
+        """Return a hash that dead-lettering doesn't change, or empty bytes if the message can't be dead-lettered."""
 
     def read_one_more(self) -> None:
         """Make up for a message that was read, but is not one of those that the replay counted."""

@@ -96,9 +96,5 @@ def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> Qu
 
 
 def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> int:
-    """Permanently discard archived messages, and return how many were discarded.
-
-    The content is erased. Messages that are being republished right now are skipped, so that they are not lost if
-    publishing fails.
-    """
+    """Erase the messages for good, and return their number. Any being sent are skipped, because that may fail."""
     return erase_messages(messages, Place.DISCARDED, by_whom, only_from=[Place.HERE])

@@ -39,21 +39,17 @@ _BATCH = 250
 
 @dataclass(slots=True)
 class ArchiveResult:
-    """The result of archiving messages.
-
-    - `ids` holds the IDs of the newly archived messages, in queue order.
-    - `again` is the number of redelivered messages that seem to have been handled before, and are now safety copies.
-    - `doubtful` is the number of newly archived messages that may be duplicates.
-    - `fewer` is an explanation for the user if fewer messages were archived than requested.
-    - `obstacle` is a `Delivery.obstacle` that has kept a message in the queue.
-    """
-
     facts: QueueProperties
     plan: PeekPlan
+    # The newly archived messages, in queue order.
     ids: list[int] = field(default_factory=list)
+    # How many redelivered messages seem to have been handled before, and are now safety copies.
     again: int = 0
+    # How many newly archived messages may be duplicates.
     doubtful: int = 0
+    # Why fewer messages were archived than requested, for the user.
     fewer: str = ""
+    # A `Delivery.obstacle` that has kept a message in the queue.
     obstacle: str = ""
 
 

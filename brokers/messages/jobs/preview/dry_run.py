@@ -160,10 +160,7 @@ def _list_queue_risks(spec: Spec, source: Broker) -> tuple[Risk, ...]:
 
 
 def forecast_replay_of_stored_messages(spec: Spec, source: Broker, target: Broker, total: int) -> DryRun:
-    """Predict the result of replaying `total` archived messages or undo copies.
-
-    Raises BrokerError or ArchiveUnreadableError.
-    """
+    """Predict a replay of `total` archived messages or undo copies. Raises BrokerError or ArchiveUnreadableError."""
     most = EXAMINED_AT_MOST if spec.select.selects_all else SEARCHED_AT_MOST
     doubts = load_possibly_sent_messages(source, spec.vhost, spec.queue, undo_of=spec.undo_of)
     with _open_forecast(spec, source, target, RedeliveryTracker(doubted=doubts)) as forecast:
@@ -182,10 +179,7 @@ def forecast_replay_of_stored_messages(spec: Spec, source: Broker, target: Broke
 
 
 def forecast_replay_from_scan(scanned: ScanSelectionSummary, spec: Spec, source: Broker, target: Broker) -> DryRun:
-    """Predict the result of replaying scanned messages, without reading the queue.
-
-    Raises BrokerError or ScanUnavailableError.
-    """
+    """Predict a replay of scanned messages, without reading the queue. Raises BrokerError or ScanUnavailableError."""
     count = len(scanned.digests)
     doubts = load_possibly_sent_messages(source, spec.vhost, spec.queue)
     skipped = Counter({digest: len(notes) for digest, notes in doubts.items()}) & Counter(scanned.digests)
@@ -339,10 +333,7 @@ class _Forecast:
         return replace(report, full=forecast_pauses(spec, broker, topology, targets, report.size))
 
     def _exclude_unavailable_targets(self, broker: Broker, vhost: str) -> None:
-        """Update the prediction so that messages for a down or full queue count as not sent.
-
-        Raises BrokerError.
-        """
+        """Count the messages for a down or full queue as not sent. Raises BrokerError."""
         groups = {way: (self._routes.get_route_to_queues(way[2]), count) for way, count in self._ways.items()}
         for (way, reason), count in forecast_unsendable_messages(
             broker, vhost, groups, self._size / max(1, self._chosen), is_paced=self._spec.max_backlog is not None

@@ -17,8 +17,6 @@ SAMPLE_SIZE: Final = 2000
 
 @dataclass(frozen=True)
 class ScanSelectionSummary:
-    """The messages that a user selected in a scan."""
-
     scan: Scan
     selected: SelectedMessages
 

@@ -25,7 +25,6 @@ class ArchiveReplayAttempt(ReplayAttempt):
     """One attempt to move messages that Warren has stored."""
 
     def run(self) -> bool:
-        """Move the messages, and return whether the job is complete."""
         spec = self.spec
         skipped = count_returned_originals(spec.undo_of or 0) if spec.skips_returned else Counter()
         total = self._fix_total(skipped.total())

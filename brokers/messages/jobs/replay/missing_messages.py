@@ -14,7 +14,6 @@ class MissingMessages:
         self._reasons: list[str] = []
 
     def record_reasons(self, source: QueueSource, archived: int, *, has_restarted: bool) -> None:
-        """Record the likely reasons why the messages disappeared."""
         self._reasons = []
         if archived:
             self._reasons.append(f"{archived:,} {'was' if archived == 1 else 'were'} archived in the meantime.")

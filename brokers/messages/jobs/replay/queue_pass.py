@@ -36,8 +36,6 @@ _ASKED_AGAIN_AFTER_S = 2.0
 
 
 class QueueReplayAttempt(ReplayAttempt):
-    """One attempt to replay messages from a queue."""
-
     def __init__(self, running: RunningJob, spec: Spec, source: Broker, target: Broker) -> None:
         super().__init__(running, spec, source, target)
         # Whether a pass has read and requeued messages since the replay was started or resumed.
@@ -60,7 +58,6 @@ class QueueReplayAttempt(ReplayAttempt):
         return self._missing.describe(self._state)
 
     def run(self) -> bool:
-        """Replay messages from the queue, and return whether the replay is complete."""
         running, spec, job = self.running, self.spec, self.running.job
         if spec.target:
             require_no_resource_alarm(self.target)
@@ -258,10 +255,7 @@ class QueueReplayAttempt(ReplayAttempt):
         total: int,
         limits: ReplayLimits,
     ) -> MessageMover:
-        """Replay messages, then save the number that remain in the source queue.
-
-        Raises StopJob, ReplayError or BrokerError.
-        """
+        """Raises StopJob, ReplayError or BrokerError."""
         try:
             mover = self._move_messages(source, connections, departed, total, limits)
         except BrokerError:

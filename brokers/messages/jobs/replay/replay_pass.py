@@ -45,10 +45,7 @@ BROKER_REMOVED = "The broker was removed from Warren. Unsent messages are still 
 
 
 class ReplayAttempt(ABC):
-    """Base class for one attempt to replay messages.
-
-    `moved_at` is the monotonic time at which the replay last made progress.
-    """
+    """One attempt to replay messages."""
 
     def __init__(self, running: RunningJob, spec: Spec, source: Broker, target: Broker) -> None:
         self.running = running
@@ -59,7 +56,7 @@ class ReplayAttempt(ABC):
         self.target_vhost = spec.target_vhost
         self.monitor = ReplayMonitor(running, spec, target)
         self._throttle = Throttle(self.pace, self.monitor, running.paced)
-        # Progress resets the time that the replay waits for a failed broker.
+        # The monotonic time of the last progress, which resets how long the replay waits for a failed broker.
         self.moved_at = clock.monotonic()
         # How many attempts since then have cost deliveries and ended in an error.
         self.failed_reads = 0
@@ -74,10 +71,7 @@ class ReplayAttempt(ABC):
         """Move messages, and return whether the job is complete."""
 
     def reload_brokers(self) -> None:
-        """Reload the source and target brokers from the database, in case polling has switched nodes.
-
-        Raises ReplayError if either broker has been deleted.
-        """
+        """Polling may have switched nodes. Raises ReplayError if either broker has been deleted."""
         try:
             self.source.refresh_from_db()
             self.target.refresh_from_db()
@@ -85,10 +79,7 @@ class ReplayAttempt(ABC):
             raise ReplayError(BROKER_REMOVED) from None
 
     def _load_routes(self) -> None:
-        """Load the target vhost's routing topology.
-
-        This can take seconds, so call it before reading any messages.
-        """
+        """Load the target vhost's topology. This can take seconds, so call it before reading any messages."""
         if self.spec.target:
             self._routes = fetch_routes(self.target, self.target_vhost)
             self._sources = load_source_finder(self.source, self.spec, self._routes.topology)
@@ -111,10 +102,7 @@ class ReplayAttempt(ABC):
         limits: ReplayLimits,
         space: SpaceLimit | None = None,
     ) -> MessageMover:
-        """Replay messages from `source` and update the job's message counts.
-
-        Raises StopJob, ReplayError or BrokerError.
-        """
+        """Replay messages from `source` and update the job's counts. Raises StopJob, ReplayError or BrokerError."""
         running, publishing = self.running, connections[1]
         publisher = Publisher(publishing)
         message_filter, keys, extra = self._restore_state_from_log()
@@ -214,14 +202,7 @@ class ReplayAttempt(ABC):
                 state.declared_exchanges = sorted({*state.declared_exchanges, name})
 
     def _restore_state_from_log(self) -> tuple[ReplayFilter, PreviousReplayKeys, int]:
-        """Restore a replay's state from its log, so that it can resume.
-
-        Return a tuple of:
-
-        - a filter that selects the messages still to be replayed
-        - the deduplication keys for the messages still to be resent
-        - the number of redeliveries logged so far
-        """
+        """Return the filter and deduplication keys for the remaining messages, and how many redeliveries are logged."""
         reader = load_job_reader(self.running.job, self.spec.vhost, self.spec.queue)
         selection = attachment.resolve_selection(self.spec, self._attachment)
         message_filter = ReplayFilter(selection, reader)

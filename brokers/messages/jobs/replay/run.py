@@ -179,19 +179,13 @@ def _record_result(running: RunningJob, one_pass: ReplayAttempt) -> None:
 
 
 def _recheck_for_broker_restart(running: RunningJob, one_pass: ReplayAttempt) -> None:
-    """Check again whether a restart of the target broker explains the replay's unconfirmed messages.
-
-    The first check can miss a restart, because a node that is still starting may not report its uptime.
-    """
+    """The first check can miss a restart, because a node that is still starting may not report its uptime."""
     if running.counts.get("in_doubt"):
         doubt_log.record_broker_restart(running, fetch_last_restart_ms(one_pass.target))
 
 
 def _build_result_notes(running: RunningJob, spec: Spec) -> list[str]:
-    """Return extra sentences for a replay's summary, such as a note that a target queue was full.
-
-    They never name the target, because some users may not be allowed to see it.
-    """
+    """These sentences never name the target, because some users may not be allowed to see it."""
     state = load_state(running.progress)
     notes = [
         _describe_messages_not_found(running, spec),
@@ -253,10 +247,7 @@ def _sleep_interruptibly(running: RunningJob, seconds: float) -> None:
 
 
 def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ReplayAttempt) -> None:
-    """Search the target queues for unconfirmed messages, to find out whether they arrived.
-
-    This runs once each time a replay resumes after an interruption.
-    """
+    """Find out whether unconfirmed messages reached their target queues. This runs once after each interruption."""
     spec, job = one_pass.spec, running.job
     first = next(ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT}), None)
     if first is None:
@@ -272,10 +263,7 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ReplayAttemp
 
 
 def _save_remaining_count(running: RunningJob, one_pass: ReplayAttempt) -> None:
-    """Save the number of messages left in the source queue after a replay has failed.
-
-    Nothing is saved if the broker is unreachable.
-    """
+    """Save how many messages a failed replay left in the source queue, unless the broker is unreachable."""
     spec = one_pass.spec
     if spec.from_archive:
         return

@@ -23,18 +23,12 @@ IN_DOUBT = "A replay was interrupted and may have sent this message."
 
 
 def return_unconfirmed_messages_to_archive(job_id: int) -> None:
-    """Return messages to the archive if a replay was interrupted before the broker confirmed them.
-
-    Each message gets a note that it may already have been sent.
-    """
+    """After an interruption, release these messages with a note that they may already have been sent."""
     ArchivedMessage.objects.filter(job_id=job_id, place=Place.LEAVING).update(place=Place.HERE, note=IN_DOUBT)
 
 
 class ArchiveSource(StoredSource):
-    """Supplies a job with archived messages.
-
-    `rows` limits the messages, and so does the attachment if it has digests or IDs.
-    """
+    """Supplies a job with the archived `rows`, or with those among them that its attachment selects by digest or ID."""
 
     def __init__(self, job: Job, spec: Spec, rows: QuerySet[ArchivedMessage], attachment: Attachment) -> None:
         super().__init__(job, spec)

@@ -116,17 +116,14 @@ class QueueSource:
 
     @property
     def prefetch_count(self) -> int:
-        """How many messages to request at a time."""
         return queue_read.compute_prefetch(self.plan, self.info)
 
     @property
     def exhausted(self) -> bool:
-        """Whether the queue has no more messages to read."""
         return self.reader.exhausted
 
     @property
     def has_deferred_acks(self) -> bool:
-        """Whether some acks are being delayed until more messages have been read."""
         return self.reader.has_deferred_acks
 
     @property
@@ -194,10 +191,7 @@ class QueueSource:
         return [SourceMessage(message, hash_message(message), consumer) for message in messages]
 
     def claim_messages(self, messages: list[ReplayMessage]) -> list[ReplayMessage]:
-        """Return all the messages, because the queue lock already reserves them for this job.
-
-        If the job's target is the archive, also store the messages there.
-        """
+        """The queue lock already reserves all messages. If the job's target is the archive, store them there."""
         if self.archive is not None and messages:
             self.archive.store([message.source for message in messages if message.outcome is MessageOutcome.DELETED])
         return messages
@@ -207,7 +201,6 @@ class QueueSource:
             self.archive.finish_batch(batch)
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
-        """Acknowledge the messages."""
         if self.archive is not None and self.archive.full_reason and self.reader.left > 0:
             # Otherwise, each ack would trigger another delivery.
             self._was_stopped_by_archive = True
@@ -222,20 +215,13 @@ class QueueSource:
             self.reader.acknowledge(consumer, tags)
 
     def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
-        """Keep messages unacked so that they can be requeued later.
-
-        A message that would exceed its delivery limit if requeued is archived instead, with `why` as its note.
-        """
+        """Keep messages unacked. One that a requeue would take over its delivery limit is archived, noting `why`."""
         for incoming in messages:
             if incoming.consumer is not None:
                 self._hold_or_archive_message(incoming.consumer, incoming.raw, why)
 
     def get_stable_digest(self, message: SourceMessage) -> bytes:
-        """Return a hash that identifies the message even after it has been dead-lettered.
-
-        The hash is used to recognize messages that end up in the replay's temporary dead-letter queue. If the replay
-        has no such queue, return empty bytes.
-        """
+        """Return the hash that identifies a message in the replay's safety queue, or empty bytes without that queue."""
         if self.plan.guard is not CrashProtection.SAFETY_QUEUE:
             return b""
         return compute_digest_ignoring_dead_lettering(message.raw.properties, message.raw.body, self.queue)
@@ -244,7 +230,6 @@ class QueueSource:
         self.reader.request_more_messages(1)
 
     def stop(self) -> None:
-        """Stop reading messages."""
         self.reader.stop()
 
     def finish(self) -> None:
@@ -276,10 +261,7 @@ class QueueSource:
         self.hold.record_requeued_messages(max(kept, self.hold.requeued_count - gone), count, ready)
 
     def _replan_reading_from_first_message(self, message: Delivery) -> None:
-        """Choose how to read the rest of the queue safely, based on the first message's delivery count.
-
-        This sets the prefetch count and may create a temporary policy.
-        """
+        """Set the prefetch count from the first message's delivery count, and create a temporary policy if needed."""
         info = replace(
             self.info, facts=replace(self.info.facts, highest_count=storage.read_delivery_count(message) or 0)
         )
@@ -318,10 +300,7 @@ class QueueSource:
         return False
 
     def _read_previously_requeued_messages(self) -> None:
-        """Read any remaining messages that an earlier reader requeued.
-
-        A quorum queue keeps those messages in order only if all of them are requeued together.
-        """
+        """A quorum queue keeps an earlier reader's messages in order only if all of them are requeued together."""
         reader, end = self.reader, clock.monotonic() + _REORDERING_S
         if not reader.held_count or self.read_count >= self.hold.requeued_count:
             return

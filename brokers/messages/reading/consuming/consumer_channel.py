@@ -24,39 +24,37 @@ _ACK_BATCH = 200
 
 @dataclass(slots=True)
 class ConsumerChannel:
-    """An AMQP channel with one consumer, and the state of its deliveries.
-
-    - `window` is how many messages may be unacked in addition to the `carried` ones, which earlier subscriptions hold.
-    - `tag` is the consumer tag. It becomes None when the consumer is paused or canceled.
-    - `parked` holds the consumer tag instead while the consumer is paused.
-    - `generation` numbers the channel's consumer tags. `holding_tags` earlier tags hold `retired` messages,
-      and `retired_tags` lists those that are still paused.
-    - `due` lists the delivery tags whose acks have not been sent yet.
-    - `highest` is the highest delivery tag acknowledged so far.
-    - `sizes` maps the tags of the unacked messages that have been read to their sizes, and `size` is their sum.
-    - `unread` has the deliveries that have arrived, and `came` counts those that have been read.
-    - `ack_by` is the time at which a paused consumer must send its acks.
-    """
+    """An AMQP channel with one consumer, and the state of its deliveries."""
 
     channel: ConsumingChannel
     queue: bytes
+    # How many messages may be unacked in addition to the `carried` ones, which earlier subscriptions hold.
     window: int = 0
     wanted: int = 0
+    # The consumer tag. It becomes None when the consumer is paused or canceled.
     tag: bytes | None = None
     carried: int = 0
+    # Numbers the channel's consumer tags.
     generation: int = 0
+    # How many earlier tags hold the `retired` messages. `retired_tags` lists those that are still paused.
     holding_tags: int = 0
     retired: int = 0
     retired_tags: list[bytes] = field(default_factory=list)
     came: int = 0
     acknowledged: int = 0
+    # The highest delivery tag acknowledged so far.
     highest: int = 0
+    # The delivery tags whose acks have not been sent yet.
     due: list[int] = field(default_factory=list)
     held: set[int] = field(default_factory=set)
+    # Holds the consumer tag instead of `tag` while the consumer is paused.
     parked: bytes | None = None
+    # The sizes of the unacked messages that have been read, by tag. `size` is their sum.
     sizes: dict[int, int] = field(default_factory=dict)
     size: int = 0
+    # When a paused consumer must send its acks.
     ack_by: float = math.inf
+    # The deliveries that have arrived. `came` counts those that have been read.
     unread: DeliveryBuffer = field(default_factory=DeliveryBuffer)
 
     def __post_init__(self) -> None:

@@ -78,11 +78,9 @@ def estimate_memory_cost(count: int, size: int, *, is_quorum: bool) -> int:
 
 
 class MemoryBudget:
-    """The smallest budget, which is enough to drain a queue.
+    """The smallest budget, which is enough to drain a queue."""
 
-    `mean_size` and `total_size` describe the queue's bodies in bytes, and are None if unknown.
-    """
-
+    # The mean and total size of the queue's bodies in bytes, or None if unknown.
     mean_size: int | None = None
     total_size: int | None = None
     is_quorum = False

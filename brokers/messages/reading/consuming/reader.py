@@ -46,7 +46,7 @@ _DROPPED_WITHIN_S = 3.0
 class Reader:
     """Reads up to `max_count` messages from the head of a queue.
 
-    Call `read`, then `acknowledge` or `hold` each message, and finally call `requeue_held_messages`.
+    Call `read`, then `acknowledge` or `keep_unacked` each message, and finally call `requeue_held_messages`.
 
     - `exhausted` becomes true when no more messages will arrive.
     - `window` is how many messages to request at a time.
@@ -93,7 +93,6 @@ class Reader:
             self._subscribe()
 
     def request_more_messages(self, count: int) -> None:
-        """Increase the number of messages to read by `count`."""
         self.left += count
         self.exhausted = self.exhausted and self.left <= 0
         if self._consumers and self._consumers[-1].tag is not None:
@@ -209,9 +208,7 @@ class Reader:
             self.keep_unacked(consumer, [message.tag for message in came])
 
     def requeue_held_messages(self, *, by_closing: bool = False) -> bool:
-        """Requeue all messages that were held or never read, keeping their original order.
-
-        If `by_closing` is true, requeue them by closing their channels instead of sending basic.nack.
+        """Requeue the held and unread messages in order, with basic.nack or `by_closing` their channels.
 
         Return False if RabbitMQ had already closed a channel, which counts as a delivery of its messages.
         """
@@ -319,10 +316,7 @@ class Reader:
         return bool(last.held) and free * max(last.came, window) >= self.left
 
     def _handle_idle_channel(self, consumer: ConsumerChannel) -> None:
-        """Handle a channel that has no new deliveries.
-
-        If its prefetch limit is reached, the reader subscribes again. If the queue is empty, reading stops.
-        """
+        """Subscribe again if the channel's prefetch limit is reached, or stop reading if the queue is empty."""
         if consumer.tag is None:
             if self.left > 0:
                 self._subscribe()

@@ -88,7 +88,6 @@ def peek_and_group_messages(
 
 
 def group_peeked_messages(peek: PeekReport, which: PeekFilter, reader: ContentReader) -> Scan:
-    """Filter and group the messages of a finished peek."""
     scanner = _Scanner(which, reader)
     for message in peek.messages:
         scanner.add(message)

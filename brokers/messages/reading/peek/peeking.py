@@ -122,10 +122,7 @@ def _peek_locked_queue(
     *,
     allow_policy: bool | None,
 ) -> PeekReport:
-    """Peek at a classic or quorum queue that the caller has already locked.
-
-    Raises PeekRefusedError or BrokerError.
-    """
+    """Peek at a classic or quorum queue. Raises PeekRefusedError or BrokerError."""
     broker = hold.broker
     vhost = hold.vhost
     queue = hold.queue

@@ -39,11 +39,7 @@ _JOB_READ_AT_MOST_S = 600
 
 
 def compute_prefetch(plan: PeekPlan, info: facts.QueueInfo) -> int:
-    """Return the prefetch count for a peek.
-
-    The count is 1 if the plan requires reading one message at a time. Otherwise, it is based on the average message
-    size, to limit memory use.
-    """
+    """Return 1 if the plan reads one message at a time. Otherwise, the mean message size limits the memory use."""
     if plan.guard in {CrashProtection.ONE_AT_A_TIME, CrashProtection.HEAD_FIRST}:
         return 1
     return max(1, min(WINDOW, BYTES_AT_MOST // max(1, info.mean_size or 1)))
@@ -191,10 +187,7 @@ class PeekRun:
         return self.guard is CrashProtection.SAFETY_QUEUE
 
     def _stop_if_requeuing_is_unsafe(self, reader: Reader, times: int | None) -> None:
-        """Plan the peek again now that the first message's delivery count (`times`) is known.
-
-        If requeuing turns out to be unsafe, stop reading. Otherwise, continue with the new plan.
-        """
+        """Plan again with the first message's delivery count (`times`), and either follow the new plan or stop."""
         again = plan_of(replace(self.info.facts, highest_count=times or 0))
         self.guard = again.guard
         if again.method is PeekMethod.RETURN:

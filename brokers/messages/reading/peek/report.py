@@ -15,19 +15,15 @@ _COUNTED_BY_QUEUE = COUNT_HEADERS | {b"x-stream-offset"}
 
 @dataclass(frozen=True)
 class PeekedMessage:
-    """A message returned by a peek.
-
-    - `position` counts from 1 at the head of the queue.
-    - `offset` is set only for messages from a stream.
-    - `delivery_count` comes from the broker's delivery count header, which is removed from the message.
-    - `archive_id` is set if the message had to be archived instead of requeued. It is the ID of the archived copy.
-    """
-
+    # Counts from 1 at the head of the queue.
     position: int
     raw: RawMessage
     redelivered: bool = False
+    # From the broker's delivery count header, which is removed from the message.
     delivery_count: int | None = None
+    # Set only for a message from a stream.
     offset: int | None = None
+    # The ID of the archived copy, if the message had to be archived instead of requeued.
     archive_id: int | None = None
 
     @cached_property
@@ -38,22 +34,19 @@ class PeekedMessage:
 
 @dataclass(slots=True)
 class PeekReport:
-    """The result of a peek, including the messages and any side effects.
-
-    If fewer messages were read than requested, `fewer` holds an explanation for the user. `must_archive` is true if the
-    remaining messages can only be read by archiving them. `memory_limit` is set if the broker's memory ended the peek.
-    `obstacle` is the first `Delivery.obstacle`.
-    """
-
     facts: QueueProperties
     plan: PeekPlan
     messages: list[PeekedMessage] = field(default_factory=list)
     count: int = 0
     archived: int = 0
+    # Why fewer messages were read than requested, for the user.
     fewer: str = ""
+    # Whether the remaining messages can only be read by archiving them.
     must_archive: bool = False
     order_kept: bool = True
+    # Set if the broker's memory ended the peek.
     memory_limit: MemoryLimit | None = None
+    # The first `Delivery.obstacle`.
     obstacle: str = ""
 
     @property

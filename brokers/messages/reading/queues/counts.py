@@ -42,10 +42,7 @@ def fetch_live_counts(broker: Broker, vhost: str, queue: str, info: facts.QueueI
 
 
 def wait_for_requeue(connection: Connection, queue: str, expected: int) -> None:
-    """Wait until the queue has `expected` ready messages again after a requeue.
-
-    Give up if the number of ready messages stops rising.
-    """
+    """Wait until the queue has `expected` ready messages again, or their number stops rising."""
     back, since = -1, clock.monotonic()
     try:
         channel = connection.get_request_channel()

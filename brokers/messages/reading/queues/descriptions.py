@@ -20,8 +20,6 @@ from brokers.messages.reading.queues.planning import (
 
 @dataclass(frozen=True, slots=True)
 class PeekDescription:
-    """A description of a peek, with a one-sentence title and an explanation."""
-
     title: str
     detail: str
 
@@ -101,7 +99,6 @@ def is_peek_harmless(plan: PeekPlan, *, allow_policy: bool = False) -> bool:
 
 
 def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDescription:
-    """Describe what peeking at `queue` will do."""
     values = {
         "queue": queue,
         "queue_type": facts.queue_type,

@@ -43,20 +43,16 @@ _WRITERS = frozenset({"policymaker", "administrator"})
 
 @dataclass(frozen=True, slots=True)
 class QueueInfo:
-    """The details of a queue that are needed to peek at its messages.
-
-    - `node` is the node that hosts the queue's leader.
-    - `policy` is the policy that currently applies to the queue.
-    - `mean_size` is the average message size in bytes.
-    - `overview` and `record` are the management API's responses for the cluster and the queue, respectively.
-
-    Unknown values are None.
-    """
+    """The details of a queue that are needed to peek at its messages. Unknown values are None."""
 
     facts: QueueProperties
+    # The node that hosts the queue's leader.
     node: str | None = None
+    # The policy that currently applies to the queue.
     policy: Policy | None = None
+    # The average message size in bytes.
     mean_size: int | None = None
+    # The management API's responses for the cluster and the queue.
     overview: Overview = field(default_factory=Overview)
     record: Queue = field(default_factory=Queue)
     policies: VhostPolicies = field(default_factory=lambda: VhostPolicies((), ()))
@@ -289,16 +285,12 @@ def _get_cluster_version(broker: Broker, version: str) -> str:
 
 
 def _get_reported_delivery_limit(reported: Queue, kind: str, version: str) -> int | None:
-    """Return the queue's delivery limit as reported by the broker, ignoring Warren's temporary policies.
-
-    A temporary policy must be ignored because the broker still reports it for a few seconds after it is deleted.
-    """
+    """Ignore Warren's temporary policy, which the broker still reports for a few seconds after its deletion."""
     policy = {} if is_temporary_policy(reported.policy) else reported.effective_policy or {}
     return _compute_effective_delivery_limit(kind, version, reported.declared_arguments, policy)
 
 
 def _pick_lowest_limit(*limits: int | None) -> int | None:
-    """Return the strictest limit, or None if there is no limit."""
     return min((limit for limit in limits if limit is not None), default=None)
 
 

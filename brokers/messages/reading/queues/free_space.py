@@ -100,10 +100,7 @@ class QueueCapacity:
     limits: Mapping[str, int]
 
     def require_space_for_messages(self, messages: Iterable[Delivery]) -> None:
-        """Raise QueueFullError if adding these messages would make the queue drop any.
-
-        Raises BrokerError if the queue's current length can't be fetched.
-        """
+        """Raise QueueFullError if these messages would make the queue drop any. Also raises BrokerError."""
         sizes = self._list_sizes(messages)
         count = len(sizes)
         if not count:
@@ -136,10 +133,7 @@ class QueueCapacity:
 
 
 def fetch_queue_capacity(broker: Broker, vhost: str, queue: str) -> QueueCapacity | None:
-    """Return a queue's length limits, or None if the queue is missing or has no limit that drops messages.
-
-    Raises BrokerError.
-    """
+    """Return None if the queue is missing, or has no length limit that drops messages. Raises BrokerError."""
     try:
         info = facts.fetch_queue_info(broker, vhost, queue, 0)
     except NotFoundError:

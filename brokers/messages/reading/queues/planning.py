@@ -97,46 +97,42 @@ class DeadLetterSourceQueue:
 
 @dataclass(frozen=True, slots=True)
 class QueueProperties:
-    """The properties of a queue that determine how its messages can be read safely.
+    """The properties of a queue that determine how its messages can be read safely."""
 
-    - `version` is the RabbitMQ version, or empty if unknown.
-    - `delivery_limit` is the queue's effective delivery limit, or None if it has none.
-    - `limit_fixed` is true if a queue argument or operator policy sets that limit, so that a regular policy can't raise
-      it, or if an application may depend on the exact value.
-    - `may_raise_limit` is true if Warren is allowed to raise the limit temporarily.
-    - `sources` lists the queues that dead-letter into this one, or is None if they are unknown.
-    - `highest_count` is the highest x-delivery-count of any message, or None if unknown. Before RabbitMQ 4.3, the first
-      message stands for all.
-    - `expires_ms` is the queue's message TTL.
-    - `dead_letter_argument` is true if the queue was declared with x-dead-letter-exchange, which a policy can't
-      override.
-    - `dead_letter_policy` is true if the queue's policy sets a dead-letter exchange.
-    - `may_overflow` is true if the queue is near a length limit at which it dead-letters messages.
-    - `has_policy_failed` is true if RabbitMQ refused or ignored the temporary policy for this read.
-    """
-
+    # The RabbitMQ version, or empty if unknown.
     version: str
     queue_type: str
     wanted: int
     ready: int | None = None
+    # The effective limit, or None if the queue has none.
     delivery_limit: int | None = None
+    # A queue argument or operator policy sets that limit, so that a regular policy can't raise it, or an application
+    # may depend on the exact value.
     limit_fixed: bool = False
+    # The queues that dead-letter into this one, or None if they are unknown.
     sources: tuple[DeadLetterSourceQueue, ...] | None = None
+    # The highest x-delivery-count, or None if unknown. Before RabbitMQ 4.3, the first message stands for all.
     highest_count: int | None = None
     consumers: int = 0
     exclusive_queue: bool = False
     exclusive_consumer: bool = False
     single_active_consumer: bool = False
     state: str = ""
+    # The queue's message TTL.
     expires_ms: int | None = None
     delayed_retry: str = ""
+    # The queue was declared with x-dead-letter-exchange, which a policy can't override.
     dead_letter_argument: bool = False
     may_write_policies: bool = False
+    # Warren is allowed to raise the limit temporarily.
     may_raise_limit: bool = False
     auto_delete: bool = False
+    # The queue's policy sets a dead-letter exchange.
     dead_letter_policy: bool = False
+    # The queue is near a length limit at which it dead-letters messages.
     may_overflow: bool = False
     has_dead_letter_name: bool = False
+    # RabbitMQ refused or ignored the temporary policy for this read.
     has_policy_failed: bool = False
 
     @property
@@ -175,31 +171,25 @@ class QueueProperties:
 
 @dataclass(frozen=True, slots=True)
 class PeekSideEffects:
-    """The side effects of peeking at a queue.
-
-    `delivery_count` is the amount by which each message's delivery count increases. `order` is true if the messages
-    stay in their original order.
-    """
-
     redelivered: bool = False
+    # By how much each message's delivery count rises.
     delivery_count: int = 0
+    # Whether the messages stay in their original order.
     order: bool = True
 
 
 @dataclass(frozen=True, slots=True)
 class PeekPlan:
-    """A plan that says how to peek at a queue and how many messages to read.
-
-    `returns_left` is how many more times the messages can be requeued before they exceed the delivery limit, or None if
-    there is no limit. If `returns_known` is false, the real number may be lower.
-    """
+    """How to peek at a queue, and how many messages to read."""
 
     method: PeekMethod
     messages: int = 0
     give_back: RequeueMethod = RequeueMethod.NACK
     guard: CrashProtection = CrashProtection.NONE
     changes: PeekSideEffects = PeekSideEffects()
+    # How many more times the messages can be requeued within the delivery limit, or None if there is no limit.
     returns_left: int | None = None
+    # If this is false, the real number may be lower.
     returns_known: bool = True
     archive_reason: ArchiveReason | None = None
     refusal: Refusal | None = None

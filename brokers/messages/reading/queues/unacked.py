@@ -15,11 +15,7 @@ HOW_TO_FREE = (
 
 
 def count_unacked_messages(record: Queue, ready: int | None) -> int:
-    """Return a queue's number of unacked messages, according to its statistics in `record`.
-
-    The statistics can be out of date. If a newer count of ready messages is passed as `ready`, the result is capped at
-    the total message count minus `ready`.
-    """
+    """The statistics in `record` can be out of date, so a newer count of `ready` messages caps the result."""
     unacked = record.messages_unacknowledged or 0
     if ready is None or record.messages is None:
         return unacked

@@ -36,10 +36,7 @@ class BatchPublisher:
         return len(self._under_way)
 
     def publish(self, batch: Batch) -> int:
-        """Publish a batch of messages and return how many were sent.
-
-        If this raises BrokerError, no message in the batch was sent.
-        """
+        """Return how many messages were sent. If this raises BrokerError, none was."""
         going = [message for message in batch.messages if message.outcome is MessageOutcome.INTENT]
         for message in going:
             out, body = message.outgoing, message.body
@@ -54,10 +51,7 @@ class BatchPublisher:
         return next(iter(self._under_way), batch.last_tag + 1) <= batch.last_tag
 
     def process_confirms(self) -> None:
-        """Update the messages' outcomes from the publisher confirms and returned messages received so far.
-
-        Raises BrokerError if the channel has closed.
-        """
+        """Update the outcomes from the confirms and returns so far. Raises BrokerError if the channel has closed."""
         channel = self.channel
         channel.process()
         while channel.returned:
@@ -70,10 +64,7 @@ class BatchPublisher:
             raise channel.error
 
     def stop_waiting_for_confirms(self) -> None:
-        """Give up waiting for confirms, and mark the unconfirmed messages as possibly sent.
-
-        If the channel's error proves that the broker rejected them, mark them as refused instead.
-        """
+        """Mark the unconfirmed messages as possibly sent, or as refused if the channel's error proves a rejection."""
         messages = list(self._under_way.values())
         error, outgoing = self.channel.error, [message.outgoing for message in messages]
         targets = [(one.exchange, one.routing_key) for one in outgoing]
@@ -107,7 +98,6 @@ class BatchPublisher:
 
 
 def _was_sole_pending_message_rejected(error: BrokerError | None, under_way: Sequence[Outgoing]) -> bool:
-    """Return whether the error is the broker's rejection of the only unconfirmed message."""
     return error is not None and error.status == _PRECONDITION_FAILED and len(under_way) == 1
 
 

@@ -22,16 +22,13 @@ LARGE = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class ReplayLimits:
-    """The limits at which a replay stops reading and requeues the messages that it has not sent.
+    """The limits at which a replay stops reading and requeues the messages that it has not sent."""
 
-    - `wanted` is the maximum number of messages to replay.
-    - `may_fail` is the maximum number of delivery failures.
-    - If `reads_all` is true, reaching `wanted` stops only the sending. Reading continues in order to find redelivered
-      messages.
-    """
-
+    # The most messages to replay.
     wanted: int
+    # The most delivery failures.
     may_fail: int | None = None
+    # Reaching `wanted` stops only the sending. Reading continues, to find redelivered messages.
     reads_all: bool = False
 
 
@@ -105,10 +102,7 @@ class MessageIntake:
         self.ready.append(self._prepare_message_for_batch(incoming, verdict))
 
     def _accept_message_if_selected(self, incoming: SourceMessage) -> bool:
-        """Return whether to replay a message, and update the counters.
-
-        If the message is not selected or enough messages have been accepted already, it stays in the source.
-        """
+        """Count a message, and return whether to replay it. If it isn't selected or needed, it stays in the source."""
         self.examined += 1
         if self.taken >= self.limits.wanted or not self.message_filter.try_claim_digest(incoming.digest):
             self.source.keep_messages((incoming,), NOT_CHOSEN)

@@ -88,10 +88,7 @@ class MessageMover:
         self._began_at = clock.monotonic()
 
     def run(self) -> None:
-        """Move the messages.
-
-        Raises StopJob if the job is asked to stop, and BrokerError if a connection or channel closes.
-        """
+        """Raises StopJob if the job is asked to stop, and BrokerError if a connection or channel closes."""
         try:
             while not self._is_finished:
                 self.running.raise_if_stop_requested()
@@ -252,10 +249,7 @@ class MessageMover:
                 raise build_reply_timeout_error(self.flight.connection.where, _CONFIRMED_WITHIN_S)
 
     def _commit_progress_and_publish_batch(self, coming: list[ReplayMessage]) -> None:
-        """Remove the confirmed messages from the source, and publish the batch `coming`.
-
-        Both steps are first recorded in the replay's log, in a single transaction.
-        """
+        """Remove the confirmed messages from the source and publish `coming`, after logging both in one transaction."""
         done = [batch for batch in self._batches if not self.flight.is_awaiting_confirms(batch)]
         arrived = self.intake.arrived
         unconfirmed = [*arrived.values(), *self.intake.redelivered]

@@ -28,7 +28,6 @@ class ReplayRateLimiter:
             self._counted_at -= max(0.0, clock.now_s() - written_ms / 1000)
 
     def count_messages_allowed_now(self) -> int:
-        """Return how many messages may be sent now."""
         now = clock.monotonic()
         if now - self._read_at > _READ_EVERY_S:
             self._read_at = now

@@ -48,10 +48,7 @@ def fetch_routes(broker: Broker, vhost: str) -> Routes:
 
 
 class TargetAvailabilityGuard:
-    """Delays a replay's messages while a target queue is down or full.
-
-    During a delay, `waits_for` holds an explanation for the user.
-    """
+    """Delays a replay's messages while a target queue is down or full. `waits_for` explains a delay to the user."""
 
     def __init__(
         self, routes: Routes, probe: TargetQueueInspector, pacer: TargetPacer | None, risks: RiskCheck

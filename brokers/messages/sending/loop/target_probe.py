@@ -19,16 +19,14 @@ FULL_AT_MOST_S = 10.0
 
 @dataclass(slots=True)
 class FreeSpace:
-    """A queue's remaining capacity in messages and bytes, where None means unlimited.
-
-    If a message doesn't fit, `reason` says why, and `wait_s` how long waiting might help. `valid_until` is a monotonic
-    time.
-    """
+    """A queue's remaining capacity in messages and bytes, where None means unlimited."""
 
     messages: int | None
     size: float | None = None
+    # How long waiting might help if a message doesn't fit. `reason` says why it doesn't.
     wait_s: float = 0
     reason: str = ""
+    # A monotonic time.
     valid_until: float = math.inf
     # The measurement doesn't hold for a message that expires sooner.
     min_ttl_ms: float = 0
@@ -59,10 +57,7 @@ class TargetQueueInspector:
         self._broker, self._vhost, self._connection = broker, vhost, connection
 
     def fetch_stopped_queue_names(self) -> Collection[str]:
-        """Return the names of the queues that are down.
-
-        This uses the management API, because RabbitMQ 4.0 never answers an AMQP request for a queue that is down.
-        """
+        """Use the management API, because RabbitMQ 4.0 never answers an AMQP request for a queue that is down."""
         return fetch_stopped_queues(get_api_as_management_user(self._broker), self._vhost)
 
     def measure_free_space(self, queue: TargetQueue, size: float) -> FreeSpace:

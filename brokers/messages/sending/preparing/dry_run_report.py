@@ -29,11 +29,7 @@ class HeldBackCount:
 
 @dataclass(frozen=True, slots=True)
 class Duplicates:
-    """The number of unwanted copies that a replay would deliver to a queue.
-
-    Copies arise when a message is replayed to its original exchange, which also routes it to queues where it never
-    failed.
-    """
+    """The unwanted copies that a replay to the original exchange would deliver to a queue where they never failed."""
 
     queue: str
     count: int
@@ -72,34 +68,31 @@ class RetryQuestion:
 
 @dataclass(frozen=True, slots=True)
 class DryRun:
-    """The predicted result of a replay, based on a sample of the queue's messages.
+    """The predicted result of a replay, based on a sample of the queue's messages."""
 
-    - `total` is the number of ready messages in the queue.
-    - `examined` is the size of the sample.
-    - `why` explains why no sample was read, if reading was unsafe.
-    - `lost_if_rejected` warns that the target queue would lose messages that its consumers reject.
-    - `full` holds a warning for each queue that would overflow, or would make the replay pause.
-    - `size` is the average body size in bytes.
-    - `died_in` names the queues in which the messages originally failed.
-    - `gone` names the original queues that no longer exist.
-    - `held_by_consumers` is the number of unacked messages, which can't be replayed.
-    """
-
+    # The number of ready messages in the queue. `examined` is the size of the sample.
     total: int
     examined: int
     chosen: int = 0
+    # Why no sample was read, if reading was unsafe.
     why: str = ""
     # The messages could be read if the caller allowed a temporary policy.
     needs_policy: bool = False
     go: tuple[Way, ...] = ()
     stay: tuple[HeldBackCount, ...] = ()
     left_off: tuple[str, ...] = ()
+    # A warning that the target queue would lose messages that its consumers reject.
     lost_if_rejected: str = ""
+    # A warning for each queue that would overflow, or would make the replay pause.
     full: tuple[str, ...] = ()
+    # The average body size in bytes.
     size: float = 0
     duplicates: tuple[Duplicates, ...] = ()
+    # The queues in which the messages originally failed.
     died_in: tuple[str, ...] = ()
+    # The original queues that no longer exist.
     gone: tuple[str, ...] = ()
+    # The number of unacked messages, which can't be replayed.
     held_by_consumers: int = 0
     # Why fewer messages were read than a dry run normally reads.
     stopped_early: str = ""

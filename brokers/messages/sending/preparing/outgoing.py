@@ -80,18 +80,16 @@ _NO_DESTINATION: Final = Destination()
 
 @dataclass(slots=True)
 class Outgoing:
-    """The destination and properties that a replay has prepared for a message.
-
-    - `held` explains why the message can't be published, and is empty if it can.
-    - `key` is the deduplication key that the replay adds for consumers.
-    """
+    """The destination and properties that a replay has prepared for a message."""
 
     exchange: bytes
     routing_key: bytes
     properties: bytes
+    # The deduplication key that the replay adds for consumers.
     key: bytes
     replays: int
     delivery_count: int | None
+    # Why the message can't be published, or empty if it can.
     held: str = ""
     message_id: bytes = b""
     # Replaces the message's body.
@@ -105,11 +103,7 @@ class Outgoing:
 
 @dataclass(frozen=True, slots=True)
 class _PublishPlan:
-    """The destination and new headers for a replayed message.
-
-    Messages with the same route and dead-letter headers share one cached instance. `headers` holds the encoded headers
-    to add.
-    """
+    """The destination and encoded new `headers` for all messages with the same route and dead-letter headers."""
 
     source: Source
     destination: Destination
@@ -386,10 +380,7 @@ def _encode_replay_count(replays: int) -> bytes:
 
 
 def _merge_death_history(death: bytes | None, before: bytes | None) -> bytes | None:
-    """Combine a message's x-death header (`death`) with its x-warren-deaths header (`before`).
-
-    Both are encoded AMQP arrays. The newer x-death entries come first.
-    """
+    """Combine the encoded arrays of x-death (`death`) and x-warren-deaths (`before`), the newer entries first."""
     if death is None or death[:1] != b"A":
         return before
     if before is None or before[:1] != b"A" or len(death) + len(before) > _MOST_HISTORY:

@@ -26,16 +26,14 @@ _CACHED_AT_MOST = 10_000
 
 @dataclass(frozen=True, slots=True)
 class TargetQueue:
-    """A queue that a replay publishes to.
-
-    `limits` holds the length limits at which the queue rejects new messages. `dead_letters` is true if the queue
-    dead-letters those rejected messages. `capacity` holds the length limits, whatever happens beyond them.
-    """
+    """A queue that a replay publishes to."""
 
     name: str
     is_stopped: bool = False
+    # The length limits at which the queue rejects new messages, and whether it then dead-letters them.
     limits: Mapping[str, int] = field(default_factory=dict, compare=False)
     dead_letters: bool = False
+    # The length limits, whatever happens beyond them.
     capacity: Mapping[str, int] = field(default_factory=dict, compare=False)
     ttl_ms: int | None = None
     # RabbitMQ deletes the queue once it has been unused for this long.
@@ -131,12 +129,10 @@ class Routes:
 
 
 def describe_unavailable_queue(queue: TargetQueue) -> str:
-    """Return the explanation shown to users when messages are held back because a target queue is down."""
     return f"Queue {queue.name} is down or still starting."
 
 
 def describe_full_queue(queue: TargetQueue) -> str:
-    """Return the explanation shown to users when messages are held back because a target queue is full."""
     limits = queue.describe_capacity()
     copy = "dead-letter a copy" if queue.dead_letters else "still deliver it to the other queues"
     return (

@@ -32,10 +32,7 @@ class ReplayFilter:
         self._left = Counter(self._digests)
 
     def try_claim_digest(self, digest: bytes) -> bool:
-        """Use up one occurrence of `digest` in the list of selected messages, and return whether one was left.
-
-        If the selection doesn't list individual messages, always return True.
-        """
+        """Use up one occurrence of a selected digest, and return whether one was left. Without digests, return True."""
         if not self._digests:
             return True
         self._left[digest] -= 1
@@ -94,10 +91,7 @@ class ReplayFilter:
 
 
 class PreviousReplayKeys:
-    """The deduplication keys from an earlier replay, looked up by message digest.
-
-    A resent message reuses its key, so that consumers can recognize it as a duplicate.
-    """
+    """An earlier replay's deduplication keys, by digest. A resend reuses its key, so consumers can see a duplicate."""
 
     def __init__(self, keys: Mapping[str, Sequence[str]]) -> None:
         self._left = {bytes.fromhex(digest): list(former) for digest, former in keys.items()}

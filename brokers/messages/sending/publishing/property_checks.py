@@ -41,10 +41,7 @@ _NEEDS_AMQP10: Final = (
 
 @dataclass(frozen=True, slots=True)
 class PublishRules:
-    """The facts that determine which messages the broker accepts from a publisher.
-
-    A message's `user_id` property must equal `username`, unless the user has the impersonator tag.
-    """
+    """What the broker accepts from a publisher. A `user_id` must equal `username`, unless the user `impersonates`."""
 
     version: str
     username: str
@@ -138,10 +135,7 @@ def _find_refusal(decoded: Properties, rules: PublishRules) -> str:
 
 
 def strip_death_history(properties: bytes) -> bytes:
-    """Remove the dead-letter history from the headers, keeping the original exchange and routing key.
-
-    Raises CodecError.
-    """
+    """Keep only the original exchange and routing key of the dead-letter history. Raises CodecError."""
     origin = find_message_origin(restore_death_header(decode_headers(properties)))
     first = build_origin_headers(origin.exchange, origin.routing_key) if origin else {}
     return edit_properties(properties, drop_headers=_HISTORY, set_headers=first)

@@ -42,15 +42,11 @@ class PublishStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PublishOutcome:
-    """The result of publishing one message.
-
-    - `number` is the message's position in the input, starting at 1.
-    - `by_broker` is true if `reason` contains error text from the broker, which may reveal its address or user names.
-    """
-
+    # The message's position in the input, starting at 1.
     number: int
     fate: PublishStatus
     reason: str = ""
+    # Whether `reason` has error text from the broker, which may reveal its address or user names.
     by_broker: bool = False
 
 
@@ -129,7 +125,6 @@ class _Publisher:
         self._next = 1
 
     def run(self, messages: Iterable[RawMessage]) -> Iterator[PublishOutcome]:
-        """Publish the messages and yield their outcomes in order."""
         for number, message in enumerate(messages, 1):
             while not self._has_capacity(len(message.body)):
                 yield from self._process_connection_io(0.05)
@@ -157,11 +152,7 @@ class _Publisher:
         self._bytes += len(message.body)
 
     def _process_connection_io(self, wait_s: float) -> Iterator[PublishOutcome]:
-        """Process events from the broker, and yield the outcomes of the messages that have finished.
-
-        On a BrokerError, the messages still waiting for a confirm are reported as unconfirmed, and then the error is
-        raised.
-        """
+        """Yield the outcomes of finished messages. Before raising BrokerError, yield the others as unconfirmed."""
         try:
             self._channel.process()
             self._connection.process_events(wait_s)
