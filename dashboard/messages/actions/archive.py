@@ -14,11 +14,12 @@ from brokers.messages.sending.undo.eviction import UndoSpace
 from brokers.messages.store import safety_copies, storage
 from brokers.messages.store.segments import get_segments
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.synchronous_jobs import run_job_for_request
 
 
@@ -90,9 +91,7 @@ def delete_archived_messages(
     """Raises RefusedError, ActionRefusedError and ConfirmationRequiredError."""
     vhost, queue = selection.vhost, selection.queue
     rows = selection.find_messages(broker)
-    with act(
-        actor, "letters.discard", needs=None, permission=Permission.PURGE, broker=broker, vhost=vhost, queues=[queue]
-    ) as done:
+    with act_on_queue(actor, "letters.discard", Permission.PURGE, broker, vhost, queue) as done:
         ids = tuple(rows.values_list("pk", flat=True))
         undo = _check_deletion_undo(broker, selection)
         if keep_undo and undo is UndoOffer.FULL:
@@ -131,15 +130,9 @@ def _delete_with_undo(
 
 def move_safety_copies(actor: Actor, broker: Broker, selection: ArchiveSelection) -> int:
     """Move safety copies to the open archive, and return how many. Requires the replay permission."""
-    with act(
-        actor,
-        "letters.move_copies",
-        needs=None,
-        permission=Permission.REPLAY,
-        broker=broker,
-        vhost=selection.vhost,
-        queues=[selection.queue],
-    ) as done:
+    vhost = selection.vhost
+    queue = selection.queue
+    with act_on_queue(actor, "letters.move_copies", Permission.REPLAY, broker, vhost, queue) as done:
         moved = safety_copies.move_to_open_archive(selection.find_messages(broker))
         done.detail = describe_moved_copies(moved)
     return moved
@@ -147,9 +140,7 @@ def move_safety_copies(actor: Actor, broker: Broker, selection: ArchiveSelection
 
 def open_safety_copies(actor: Actor, broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
     """Return a queue's safety copies for display, and record that in the audit log. Requires the peek permission."""
-    with act(
-        actor, "letters.view_copies", needs=None, permission=Permission.PEEK, broker=broker, vhost=vhost, queues=[queue]
-    ):
+    with act_on_queue(actor, "letters.view_copies", Permission.PEEK, broker, vhost, queue):
         return safety_copies.get_queue_copies(broker, vhost, queue)
 
 

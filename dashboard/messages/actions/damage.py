@@ -6,11 +6,12 @@ from brokers.core.units.plurals import format_message_count
 from brokers.messages.models import ArchiveSegment
 from brokers.messages.store.damage import delete_damaged_segments, get_damaged_segments
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import Actor, act
+from dashboard.accounts.audit import Actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.messages.actions.queue_audit import act_on_queue
 
 
 def preview_deleting_damaged(actor: Actor, broker: Broker, vhost: str, queue: str) -> Preview:
@@ -33,15 +34,7 @@ def preview_deleting_damaged(actor: Actor, broker: Broker, vhost: str, queue: st
 
 def delete_damaged(actor: Actor, broker: Broker, vhost: str, queue: str, consent: Consent) -> str:
     """Return the result as a sentence. Raises RefusedError and ConfirmationRequiredError."""
-    with act(
-        actor,
-        "letters.delete_damaged",
-        needs=None,
-        permission=Permission.PURGE,
-        broker=broker,
-        vhost=vhost,
-        queues=[queue],
-    ) as done:
+    with act_on_queue(actor, "letters.delete_damaged", Permission.PURGE, broker, vhost, queue) as done:
         ids = list(_get_segments(broker, vhost, queue).values_list("pk", flat=True))
         allowance = require_confirmation(actor, preview_deleting_damaged(actor, broker, vhost, queue), consent)
         done.add_details(**allowance.to_audit_log_details())

@@ -9,11 +9,12 @@ from brokers.messages.jobs.erase.job_copies import count_copies, erase_copies, l
 from brokers.messages.ledger.spec import parse_replay_spec
 from brokers.messages.models import Reason
 from brokers.messages.store.segments import get_segments
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.messages.actions.queue_audit import act_on_queue
 
 _SCOPE = "Warren erases the removed messages from its peeks too. Queues, the archive and backups are not affected."
 _LISTED_JOBS = 5
@@ -52,17 +53,9 @@ def preview_erasure(actor: Actor, job: Job) -> Preview:
 def erase_job_copies(actor: Actor, job: Job, consent: Consent) -> int:
     """Return the number of erased copies. Raises RefusedError, ActionRefusedError and ConfirmationRequiredError."""
     spec = parse_replay_spec(job.params)
-    with act(
-        actor,
-        "letters.erase",
-        needs=None,
-        permission=Permission.PURGE,
-        broker=job.broker,
-        vhost=spec.vhost,
-        queues=[spec.queue],
-        # A restore renumbers jobs, and finds this one by its time.
-        intent={"job": job.pk, "job_created_ms": job.created_ms},
-    ) as done:
+    # A restore renumbers jobs, and finds this one by its time.
+    intent = {"job": job.pk, "job_created_ms": job.created_ms}
+    with act_on_queue(actor, "letters.erase", Permission.PURGE, job.broker, spec.vhost, spec.queue, intent) as done:
         preview = preview_erasure(actor, job)
         done.add_details(**require_confirmation(actor, preview, consent).to_audit_log_details())
         with convert_errors():

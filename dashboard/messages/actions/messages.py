@@ -29,13 +29,14 @@ from brokers.messages.store.safety_copies import describe_new_copies
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.messages.actions.publish_confirmation import preview_publish
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
 from dashboard.messages.actions.team_limit import require_own_receivers
 
@@ -239,17 +240,7 @@ def _audit_message_action(
         # Convert errors outside the audited action, so that the audit log records a failure and not a refusal. Some
         # work may already have been done.
         failures.convert_broker_errors(actor.rights, broker),
-        act(
-            actor,
-            action,
-            needs=None,
-            permission=permission,
-            broker=broker,
-            vhost=vhost,
-            queues=[queue],
-            subject=subject,
-            intent=intent,
-        ) as done,
+        act_on_queue(actor, action, permission, broker, vhost, queue, intent, subject) as done,
     ):
         try:
             yield done

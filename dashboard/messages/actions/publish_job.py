@@ -24,12 +24,13 @@ from brokers.messages.sending.routing.team_reach import TeamReach
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Rights
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.messages.actions.messages import audit_publish, format_publish_counts
 from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.publish_file import PublishTarget, check_file
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.team_limit import fetch_team_reach
 
 KIND: Final = "messages.publish"
@@ -88,16 +89,12 @@ def get_queue_for_permission_check(rights: Rights, job: Job) -> QueueName:
 
 def stop_publish_job(actor: Actor, job: Job) -> None:
     """Raises RefusedError, or ActionRefusedError if the job has ended."""
-    with act(
-        actor,
-        "letters.stop_publish",
-        needs=None,
-        permission=Permission.REPLAY,
-        broker=job.broker,
-        vhost=job.params["vhost"],
-        queues=[get_queue_for_permission_check(actor.rights, job)],
-        subject=f"job {job.pk}",
-        intent={"exchange": job.params["exchange"] or "(default)", "key": job.params["key"]},
+    vhost = job.params["vhost"]
+    queue = get_queue_for_permission_check(actor.rights, job)
+    subject = f"job {job.pk}"
+    intent = {"exchange": job.params["exchange"] or "(default)", "key": job.params["key"]}
+    with act_on_queue(
+        actor, "letters.stop_publish", Permission.REPLAY, job.broker, vhost, queue, intent, subject
     ) as done:
         try:
             stopped = jobs.cancel_job(job.pk)

@@ -1,7 +1,6 @@
 """Starts the jobs that put back archived messages or undo copies. Both require the replay permission."""
 
 import math
-from contextlib import AbstractContextManager
 from typing import Final
 
 from django.db import transaction
@@ -27,13 +26,15 @@ from brokers.messages.models import ArchivedMessage
 from brokers.messages.sending.preparing.dry_run_report import DAMAGED
 from brokers.messages.store.undo_copies import summarize_undo_copies
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.rights import Permission
 from dashboard.messages.actions.erase import convert_errors
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.synchronous_jobs import run_job_for_request
 
 # By default, *Put back* leaves the originals whose message has already come back.
 SKIPS_RETURNED: Final = True
+_ACTION: Final = "letters.put_back"
 
 
 def start_put_back(
@@ -45,7 +46,7 @@ def start_put_back(
     shown_count: float = math.inf,
 ) -> Job:
     """Start returning archived messages, by default all, to their queue. Raises ActionRefusedError and BusyError."""
-    with _audit_put_back(actor, broker, vhost, queue) as done:
+    with act_on_queue(actor, _ACTION, Permission.REPLAY, broker, vhost, queue) as done:
         ids = _select_messages(broker, vhost, queue, messages)
         if not ids:
             raise ActionRefusedError("These messages are no longer in the archive.")
@@ -70,7 +71,7 @@ def put_back_and_wait(
     max_backlog: int | None = DEFAULT_BACKLOG,
 ) -> int:
     """Return archived messages to their queue, and return how many. Raises ActionRefusedError if any stay."""
-    with _audit_put_back(actor, broker, vhost, queue) as done:
+    with act_on_queue(actor, _ACTION, Permission.REPLAY, broker, vhost, queue) as done:
         ids = _select_messages(broker, vhost, queue, messages)
         count = 0
         if ids:
@@ -89,7 +90,7 @@ def start_undo_put_back(
 ) -> Job:
     """Start returning a job's undo copies to where they came from. Raises ActionRefusedError and BusyError."""
     original = parse_replay_spec(job.params)
-    with _audit_put_back(actor, job.broker, original.vhost, original.queue) as done:
+    with act_on_queue(actor, _ACTION, Permission.REPLAY, job.broker, original.vhost, original.queue) as done:
         done.add_details(undo_of=job.pk)
         broker, count = require_undo_copies(job)
         if skips_returned:
@@ -145,11 +146,3 @@ def _explain_first_failure(job: Job) -> str:
             return f"{reason} To answer, use POST /replays/{job.pk}/doesnt-retry."
         return reason
     return DAMAGED if job.counts.get("damaged") else ""
-
-
-def _audit_put_back(
-    actor: Actor, broker: Broker | None, vhost: str, queue: str
-) -> AbstractContextManager[AuditedAction]:
-    return act(
-        actor, "letters.put_back", needs=None, permission=Permission.REPLAY, broker=broker, vhost=vhost, queues=[queue]
-    )

@@ -7,9 +7,10 @@ from brokers.messages.sending.routing.choices import RETRIES, build_listener_sub
 from brokers.messages.sending.undo.answers import release_answered_copies
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Permission
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.replay_request import JobRequest
 from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
 from dashboard.messages.queries.replays.visible_replays import Replay
@@ -37,16 +38,8 @@ def save_retry_answers(actor: Actor, broker: Broker, vhost: str, answers: Mappin
     for queue, answer in answers.items():
         if answer == load_choice(broker.pk, vhost, queue, RETRIES):
             continue
-        with act(
-            actor,
-            "letters.answer_retries",
-            needs=None,
-            permission=Permission.REPLAY,
-            broker=broker,
-            vhost=vhost,
-            queues=[queue],
-            intent={"retries_by_publishing": answer},
-        ):
+        intent = {"retries_by_publishing": answer}
+        with act_on_queue(actor, "letters.answer_retries", Permission.REPLAY, broker, vhost, queue, intent):
             save_choice(broker.pk, vhost, queue, RETRIES, answer)
     if answers:
         release_answered_copies()

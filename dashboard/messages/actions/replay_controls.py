@@ -11,12 +11,13 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.ledger.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.ledger.spec import change_options, parse_replay_spec, serialize_replay_spec
-from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act, record_refusal
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, record_refusal
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import Preview
 from dashboard.messages.actions.erase import convert_errors
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.replay_confirmation import preview_marking_messages_as_delivered
 from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
 
@@ -119,14 +120,4 @@ def _audit_job_action(
     if not only_stops and (refusal := describe_missing_job_permission(actor.rights, job)):
         record_refusal(actor, action, refusal, broker=job.broker, vhost=vhost, subject=subject, intent=intent)
         raise RefusedError(refusal)
-    return act(
-        actor,
-        action,
-        needs=None,
-        permission=Permission.REPLAY,
-        broker=job.broker,
-        vhost=vhost,
-        queues=[job.params.get("queue")],
-        subject=subject,
-        intent=intent,
-    )
+    return act_on_queue(actor, action, Permission.REPLAY, job.broker, vhost, job.params.get("queue"), intent, subject)

@@ -22,11 +22,12 @@ from brokers.messages.ledger.spec import Spec, change_options
 from brokers.messages.reading.queue_lock import QueueBusyError
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.sending.preparing.dry_run_report import DryRun
-from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import Consent
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.replay_authorization import Attempt, ReplayAccess, describe_attempt
 from dashboard.messages.actions.replay_choices import save_retry_answers
 from dashboard.messages.actions.replay_confirmation import can_overflow_target_queue, confirm_replay
@@ -151,15 +152,6 @@ def _audit(access: ReplayAccess, request: JobRequest, attempt: Attempt) -> Itera
     with (
         # Convert errors outside the audited action, so that the audit log keeps the broker's own error text.
         handle_request(access, request),
-        act(
-            access.actor,
-            action,
-            needs=None,
-            permission=permission,
-            broker=request.broker,
-            vhost=vhost,
-            queues=[queue],
-            intent=intent,
-        ) as done,
+        act_on_queue(access.actor, action, permission, request.broker, vhost, queue, intent) as done,
     ):
         yield done

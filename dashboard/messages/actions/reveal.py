@@ -5,9 +5,10 @@ from typing import Final
 
 from brokers.messages.content.reading import ContentReader, load_content_reader, load_queue_reader
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.queries.replays.visible_replays import Replay
 
 MAX_REASON: Final = 200
@@ -52,14 +53,5 @@ def authorize_reveal(
     # A user may paste the very value that they are searching for.
     reason = load_content_reader().mask_text(reason.strip())
     intent = {"reason": reason, **messages}
-    with act(
-        actor,
-        "letters.reveal",
-        needs=None,
-        permission=Permission.REVEAL,
-        broker=broker,
-        vhost=vhost,
-        queues=[queue],
-        intent=intent,
-    ) as done:
+    with act_on_queue(actor, "letters.reveal", Permission.REVEAL, broker, vhost, queue, intent) as done:
         done.detail = f"Reason: {reason}"

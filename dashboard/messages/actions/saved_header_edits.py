@@ -1,13 +1,13 @@
 """The header edits that apply to every replay from a queue. Changing them requires the replay permission."""
 
-from contextlib import AbstractContextManager
 from typing import cast
 
 from brokers.messages.content.models import SavedHeaderEdit
 from brokers.messages.ledger.spec import HeaderAction
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import Actor, AuditedAction, act
+from dashboard.accounts.audit import Actor
 from dashboard.accounts.rights import Permission
+from dashboard.messages.actions.queue_audit import act_on_queue
 
 
 def load_header_edits(broker: Broker, vhost: str, queue: str) -> dict[str, HeaderAction]:
@@ -16,7 +16,8 @@ def load_header_edits(broker: Broker, vhost: str, queue: str) -> dict[str, Heade
 
 
 def save_header_edit(actor: Actor, broker: Broker, vhost: str, queue: str, path: str, action: HeaderAction) -> None:
-    with _audit(actor, "letters.save_header_edit", broker, vhost, queue, header=path, edit=action):
+    intent = {"header": path, "edit": action}
+    with act_on_queue(actor, "letters.save_header_edit", Permission.REPLAY, broker, vhost, queue, intent):
         SavedHeaderEdit.objects.update_or_create(
             broker=broker, vhost=vhost, queue=queue, path=path, defaults={"action": action}
         )
@@ -26,20 +27,6 @@ def delete_header_edit(actor: Actor, broker: Broker, vhost: str, queue: str, pat
     action = load_header_edits(broker, vhost, queue).get(path)
     if action is None:
         return
-    with _audit(actor, "letters.delete_header_edit", broker, vhost, queue, header=path, edit=action):
+    intent = {"header": path, "edit": action}
+    with act_on_queue(actor, "letters.delete_header_edit", Permission.REPLAY, broker, vhost, queue, intent):
         SavedHeaderEdit.objects.filter(broker=broker, vhost=vhost, queue=queue, path=path).delete()
-
-
-def _audit(
-    actor: Actor, action: str, broker: Broker, vhost: str, queue: str, **intent: str
-) -> AbstractContextManager[AuditedAction]:
-    return act(
-        actor,
-        action,
-        needs=None,
-        permission=Permission.REPLAY,
-        broker=broker,
-        vhost=vhost,
-        queues=[queue],
-        intent=intent,
-    )

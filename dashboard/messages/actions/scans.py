@@ -18,9 +18,10 @@ from brokers.messages.index.upkeep import discard_scans, find_archive, update_ar
 from brokers.messages.jobs.peek import job as scanning
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanKind
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionOutcome, Actor, AuditedAction, act
+from dashboard.accounts.audit import ActionOutcome, Actor, AuditedAction
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission
+from dashboard.messages.actions.queue_audit import act_on_queue
 
 
 def start_scan(
@@ -125,7 +126,4 @@ def _toggle_silence(group: FailureGroup, who: str) -> None:
 def _begin_audited_scan_action(
     actor: Actor, verb: str, broker: Broker, vhost: str, queue: str, **intent: object
 ) -> AbstractContextManager[AuditedAction]:
-    action = f"letters.{verb}"
-    return act(
-        actor, action, needs=None, permission=Permission.PEEK, broker=broker, vhost=vhost, queues=[queue], intent=intent
-    )
+    return act_on_queue(actor, f"letters.{verb}", Permission.PEEK, broker, vhost, queue, intent)

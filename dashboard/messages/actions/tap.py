@@ -24,10 +24,11 @@ from brokers.messages.tap.source import TapSource, require_taps_enabled
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import RefusedError, require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.failures import convert_broker_errors
+from dashboard.messages.actions.queue_audit import act_on_queue
 from dashboard.messages.actions.reveal import authorize_reveal
 
 _ACCESS_INTERVAL_S: Final = 0.5
@@ -137,20 +138,14 @@ class TapSession:
 
     def _run_audited(self) -> None:
         target = self.request.target
-        with act(
-            self._actor,
-            "letters.tap",
-            needs=None,
-            permission=Permission.PEEK,
-            broker=self.request.broker,
-            vhost=target.vhost,
-            queues=[target.queue],
-            subject=target.name,
-            intent={"kind": target.kind},
+        broker = self.request.broker
+        intent = {"kind": target.kind}
+        with act_on_queue(
+            self._actor, "letters.tap", Permission.PEEK, broker, target.vhost, target.queue, intent, subject=target.name
         ) as done:
             try:
                 self.tap = self._prepare_tap()
-                slot = acquire_slot(self.request.broker)
+                slot = acquire_slot(broker)
                 try:
                     with self.tap:
                         self._supervise(slot)
@@ -161,7 +156,7 @@ class TapSession:
                     done.add_details(received=self.buffer.received)
                     # A node that is shutting down first looks like one without the management plugin.
                     if isinstance(error, BrokerError) and error.kind is ErrorKind.PLUGIN_OFF:
-                        raise TapError(f"Lost the connection to {self.request.broker.name}.") from error
+                        raise TapError(f"Lost the connection to {broker.name}.") from error
                 elif isinstance(error, TapError):
                     raise ActionRefusedError(error.detail) from error
                 raise
