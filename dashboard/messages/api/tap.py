@@ -8,7 +8,6 @@ from typing import Annotated, Final, Literal
 import msgspec
 from django.http import HttpRequest, StreamingHttpResponse
 from ninja import Field, Query, Router, Schema
-from pydantic import AfterValidator
 
 from brokers.messages.tap import DEFAULT_DURATION_S, MAX_DURATION_S
 from brokers.messages.tap.firehose import TapTarget
@@ -20,7 +19,7 @@ from dashboard.accounts.rights import Permission
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_media_types
 from dashboard.core.api.quantities import accept_text
-from dashboard.core.api.schemas import StrictSchema, validate_storable_text
+from dashboard.core.api.schemas import StrictSchema, Text
 from dashboard.messages.actions.reveal import MAX_REASON, get_masked_or_unmasked_content_reader
 from dashboard.messages.actions.tap import TapRequest, TapSession, preview_tap
 from dashboard.messages.actions.tap_feed import iter_event_batches
@@ -31,24 +30,23 @@ router = Router(tags=["messages"])
 _PATH: Final = "/brokers/{id:broker_id}/tap"
 # The time between two reads, which leaves most of the web process to other users.
 _PAUSE_S: Final = 0.12
-_Text = Annotated[str, AfterValidator(validate_storable_text)]
 
 
 class TapQuery(Schema):
     """The queue or exchange to watch."""
 
-    vhost: _Text = Field(min_length=1, max_length=255)
-    name: _Text = Field(max_length=255, description="The name of the queue, stream or exchange.")
+    vhost: Text = Field(min_length=1, max_length=255)
+    name: Text = Field(max_length=255, description="The name of the queue, stream or exchange.")
     kind: Literal["queue", "exchange"] = "queue"
 
 
 class TapIn(TapQuery, StrictSchema):
     """A tap to run."""
 
-    search: _Text = Field("", max_length=1000, description="Only messages that match: text, an ID or `field:value`.")
+    search: Text = Field("", max_length=1000, description="Only messages that match: text, an ID or `field:value`.")
     count: Annotated[int | None, accept_text()] = Field(None, ge=1, description="Stop after this many messages.")
     duration_s: Annotated[int, accept_text("s")] = Field(DEFAULT_DURATION_S, ge=1, le=MAX_DURATION_S)
-    reveal: _Text = Field("", max_length=MAX_REASON, description="A reason to show masked values. It is audited.")
+    reveal: Text = Field("", max_length=MAX_REASON, description="A reason to show masked values. It is audited.")
 
 
 class TapPreview(Schema):

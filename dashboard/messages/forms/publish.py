@@ -18,8 +18,9 @@ from brokers.rabbitmq.amqp.json_fields import table_from_json, table_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from dashboard.core.forms.base import Form
-from dashboard.core.forms.fields import Checkbox, Name, Text
+from dashboard.core.forms.fields import Checkbox, Text
 from dashboard.messages.actions.message_edits import normalize_newlines_and_nul_characters
+from dashboard.messages.forms.replay import build_name_field
 
 # The properties that are shown below the headers.
 _MORE: Final = (
@@ -55,16 +56,12 @@ class _TextArea(Text):
         return self.to_python(value)
 
 
-def _build_short_text_field(label: str, hint: str = "", **attrs: str) -> Name:
-    return Name(label, hint, attrs={"maxlength": _LONGEST, **attrs})
-
-
 class PublishTargetForm(Form):
     """The fields that choose a queue, or an exchange and a routing key."""
 
-    queue = _build_short_text_field("Queue", list="queues")
-    exchange = _build_short_text_field("Exchange", "Leave blank for the default exchange, which routes by queue name.")
-    key = _build_short_text_field("Routing key")
+    queue = build_name_field("Queue", list="queues")
+    exchange = build_name_field("Exchange", "Leave blank for the default exchange, which routes by queue name.")
+    key = build_name_field("Routing key")
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -108,18 +105,18 @@ class PublishForm(PublishTargetForm):
     """The form for publishing a message. After validation, `message` holds the message to publish."""
 
     body = _TextArea("Body", rows=6)
-    content_type = _build_short_text_field("Content type", placeholder="application/json")
+    content_type = build_name_field("Content type", placeholder="application/json")
     persistent = Checkbox("Persistent", "A persistent message survives a broker restart if its queue is durable.")
     headers = _TextArea("Headers", "A JSON object.", rows=4, example='{"x-attempt": 3}')
-    message_id = _build_short_text_field("Message ID")
-    correlation_id = _build_short_text_field("Correlation ID")
-    reply_to = _build_short_text_field("Reply to")
-    type = _build_short_text_field("Type")
-    app_id = _build_short_text_field("App ID")
-    content_encoding = _build_short_text_field("Content encoding")
-    timestamp = _build_short_text_field("Timestamp", "Unix seconds, a date and time, or now.")
-    priority = _build_short_text_field("Priority", "0 to 255.")
-    expiration = _build_short_text_field("Expiration", "Milliseconds, or a duration such as 5m.")
+    message_id = build_name_field("Message ID")
+    correlation_id = build_name_field("Correlation ID")
+    reply_to = build_name_field("Reply to")
+    type = build_name_field("Type")
+    app_id = build_name_field("App ID")
+    content_encoding = build_name_field("Content encoding")
+    timestamp = build_name_field("Timestamp", "Unix seconds, a date and time, or now.")
+    priority = build_name_field("Priority", "0 to 255.")
+    expiration = build_name_field("Expiration", "Milliseconds, or a duration such as 5m.")
 
     def __init__(self, data: Mapping[str, Any] | None = None, *, initial: dict[str, Any] | None = None) -> None:
         super().__init__(data, initial=initial)

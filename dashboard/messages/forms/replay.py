@@ -67,7 +67,7 @@ def _validate_rate(rate: float) -> None:
         raise forms.ValidationError(_INVALID_RATE)
 
 
-def _build_name_field(label: str, hint: str = "", **attrs: str) -> Name:
+def build_name_field(label: str, hint: str = "", **attrs: str) -> Name:
     return Name(label, hint, attrs={"maxlength": LONGEST_NAME, **attrs})
 
 
@@ -83,17 +83,17 @@ class ReplayForm(Form):
     keep_routing_key = Checkbox("Keep the routing key")
     include_unscanned = Checkbox("Include messages that Warren hasn’t peeked at, without a preview")
     first = _build_count_field("Maximum messages", "Oldest first.")
-    reason = _build_name_field("Dead-letter reason", "rejected, expired, maxlen or delivery_limit")
-    routing_key = _build_name_field("Original routing key", "The exact key, without wildcards.")
-    source_queue = _build_name_field("Failed in queue", list="queues")
-    header = _build_name_field("Header")
+    reason = build_name_field("Dead-letter reason", "rejected, expired, maxlen or delivery_limit")
+    routing_key = build_name_field("Original routing key", "The exact key, without wildcards.")
+    source_queue = build_name_field("Failed in queue", list="queues")
+    header = build_name_field("Header")
     header_value = Name("Header value", attrs={"maxlength": 1000})
     text = Name("Text in body or headers", max_length=LONGEST_TEXT)
-    to_queue = _build_name_field("Queue", list="queues")
-    to_exchange = _build_name_field("Exchange", "Leave blank for the default exchange, which routes by queue name.")
-    key = _build_name_field("Routing key", "Leave blank to keep each message's routing key.")
+    to_queue = build_name_field("Queue", list="queues")
+    to_exchange = build_name_field("Exchange", "Leave blank for the default exchange, which routes by queue name.")
+    key = build_name_field("Routing key", "Leave blank to keep each message's routing key.")
     to_broker = Text("Target broker", widget=forms.Select)
-    to_vhost = _build_name_field("Target vhost", list="vhosts")
+    to_vhost = build_name_field("Target vhost", list="vhosts")
     canary = _build_count_field("Pause after", "Send this many messages, then wait for you.")
     rate = Number(
         "Rate limit",

@@ -99,10 +99,7 @@ class ScanSelection:
 
 
 def describe_values(values: Sequence[str]) -> str:
-    return _join_some([value or "(no value)" for value in values])
-
-
-def _join_some(texts: Sequence[str]) -> str:
+    texts = [value or "(no value)" for value in values]
     more = f"; and {len(texts) - _LISTED:,} more" if len(texts) > _LISTED else ""
     return "; ".join(texts[:_LISTED]) + more
 

@@ -82,8 +82,8 @@ def delete_masking_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
         "masking rule",
         acting.describe_masking_rule(rule.kind, rule.pattern),
         "Everyone who can peek at messages will see these values, unless another masking rule hides them.",
-        _build_settings_url("masking"),
         lambda: acting.delete_masking_rule(get_request_actor(request), rule),
+        anchor="masking",
     )
 
 
@@ -119,7 +119,6 @@ def delete_schema(request: HttpRequest, schema_id: int) -> HttpResponse:
         "schema",
         schema.name,
         "Warren will no longer show field names for this schema’s messages.",
-        _build_settings_url("decoding"),
         lambda: acting.delete_schema(get_request_actor(request), schema),
     )
 
@@ -146,7 +145,6 @@ def delete_decoding_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
         "decoding rule",
         rule.pattern,
         "Warren may no longer be able to decode the messages that match this rule.",
-        _build_settings_url("decoding"),
         lambda: acting.delete_decoding_rule(get_request_actor(request), rule),
     )
 
@@ -179,7 +177,6 @@ def delete_failure_mapping(request: HttpRequest, mapping_id: int) -> HttpRespons
         "failure mapping",
         mapping.pattern,
         "Warren will no longer use these fields to group and replay messages.",
-        _build_settings_url("decoding"),
         lambda: acting.delete_failure_mapping(get_request_actor(request), mapping),
     )
 
@@ -219,8 +216,9 @@ def _handle_form[F: Form](
 
 
 def _confirm_delete(
-    request: HttpRequest, noun: str, name: str, effect: str, back: str, delete: Callable[[], None]
+    request: HttpRequest, noun: str, name: str, effect: str, delete: Callable[[], None], anchor: str = "decoding"
 ) -> HttpResponse:
+    back = _build_settings_url(anchor)
     problem = ""
     if request.method == "POST":
         try:

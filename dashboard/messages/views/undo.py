@@ -9,7 +9,6 @@ from django.views.decorators.http import require_http_methods
 from brokers.jobs.services import JobError
 from brokers.messages.errors import MessagesError
 from brokers.messages.index.attempts import count_returned_originals
-from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
@@ -35,10 +34,9 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
         returned = count_returned_originals(replay.job.pk).total()
     except (ActionRefusedError, JobError, MessagesError) as error:
         return render_action_error(request, "Put back", str(error), back_url)
-    result = get_replay_result(replay.job, replay.spec)
     context = {
         "returned": returned,
-        "unidentified": max(min(result.most_failed, count) - returned, 0),
+        "unidentified": max(min(replay.result.most_failed, count) - returned, 0),
         "broker": broker,
         "spec": replay.spec,
         "count": count,
