@@ -23,7 +23,6 @@ class MessagesPage:
     """
 
     count: int
-    at: dt.datetime
     messages: tuple[MessageView, ...]
     archived: int = 0
     fewer: str = ""
@@ -61,7 +60,6 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
     peek = scan.peek
     return MessagesPage(
         count=scan.matching,
-        at=at,
         messages=_add_previews_of_differing_fields(views, contents),
         archived=peek.archived,
         fewer=peek.warning,

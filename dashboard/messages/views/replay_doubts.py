@@ -56,7 +56,6 @@ def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpRespo
         "page": page,
         "rows": [(row, groups.get(parse_ledger_entry_id(row.line))) for row in page],
         "ids": ids,
-        "excludes": excludes,
         "masked": masked,
         "offers_reveal": offers_reveal,
         "reason": reason,
