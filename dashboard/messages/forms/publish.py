@@ -1,4 +1,4 @@
-"""The form that publishes a message."""
+"""The forms that publish a message or a file of messages."""
 
 import json
 import re
@@ -18,7 +18,7 @@ from brokers.rabbitmq.amqp.json_fields import table_from_json, table_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from dashboard.core.forms.base import Form
-from dashboard.core.forms.fields import Checkbox, Text
+from dashboard.core.forms.fields import Checkbox, Name, Text
 from dashboard.messages.actions.message_edits import normalize_newlines_and_nul_characters
 from dashboard.messages.forms.replay import build_name_field
 
@@ -40,6 +40,7 @@ _PERSISTENT: Final = 2
 _NEW: Final = RawMessage(b"", b"", encode_properties(Properties(delivery_mode=1)))
 # Headers and properties go in one AMQP frame, which RabbitMQ limits to 131,072 bytes unless it is set otherwise.
 _MOST_PROPERTIES: Final = 131_000
+MAX_FILE_BYTES: Final = 2 << 30
 
 
 class _TextArea(Text):
@@ -231,3 +232,18 @@ def _parse_property(name: str, text: str) -> int | bytes | None:
             raise ValueError("Enter a whole number of milliseconds, or a duration such as 5m.")
         return str(expiration).encode()
     return text.encode()
+
+
+class PublishFileForm(PublishTargetForm):
+    key = Name("Routing key", "Leave blank to use each message's own key.")
+    file = forms.FileField(
+        label="File",
+        help_text=(
+            "A Warren export, JSON from the management API, rabbitmqadmin or rabtap, or a ZIP file of a dump folder. "
+            f"Up to {MAX_FILE_BYTES >> 30} GiB."
+        ),
+        error_messages={"required": "Choose a file.", "empty": "The file is empty."},
+    )
+
+    def clean(self) -> None:
+        self.add_errors(self.find_target_errors())

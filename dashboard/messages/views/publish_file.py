@@ -34,7 +34,7 @@ from dashboard.common.confirmations.views import create_confirmation_prompt
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions import publish_job
 from dashboard.messages.actions.publish_file import PublishTarget, check_file
-from dashboard.messages.forms.publish_file import MAX_FILE_BYTES, PublishFileForm
+from dashboard.messages.forms.publish import MAX_FILE_BYTES, PublishFileForm
 from dashboard.messages.queries.publish.file_preview import build_file_preview
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.messages.views.publish import get_back_url, get_broker_and_vhost

@@ -41,8 +41,7 @@ from dashboard.messages.queries.collected import replays_from_archive
 from dashboard.messages.queries.group_titles import find_group_title
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
 from dashboard.messages.queries.replays.checks import check_planned_replay
-from dashboard.messages.queries.replays.dialog_title import build_dialog_title
-from dashboard.messages.queries.replays.dry_run import summarize_dry_run
+from dashboard.messages.queries.replays.dry_run import build_dialog_title, summarize_dry_run
 from dashboard.messages.queries.replays.header_paths import parse_header_field_name
 from dashboard.messages.queries.replays.message_changes import build_message_changes
 from dashboard.messages.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names

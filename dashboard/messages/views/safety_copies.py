@@ -1,5 +1,6 @@
 """The messages of an Archive row that has safety copies, and the dialogs that move or delete them."""
 
+from collections.abc import Iterator
 from itertools import zip_longest
 
 from django.contrib import messages
@@ -11,15 +12,18 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.store.contents import read_content
 from brokers.messages.store.safety_copies import get_queue_copies
+from brokers.messages.store.storage import iter_loaded_messages
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.core.ids import parse_id
 from dashboard.messages.actions import archive
-from dashboard.messages.queries.safety_copies import iter_copy_views
+from dashboard.messages.queries.message_view import MessageEvent, MessageView, build_message_view
+from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import read_param
 from dashboard.messages.views.archive import confirm_and_delete
 from dashboard.messages.views.selection_actions import render_action_error
@@ -37,7 +41,7 @@ def safety_copies_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     rows = _filter_by_replay(request, archive.open_safety_copies(actor, broker, vhost, queue))
     ids = list(rows.values_list("pk", flat=True))
     page = Paginator(ids, _PAGE_SIZE).get_page(request.GET.get("page"))
-    views = list(iter_copy_views(rows.filter(pk__in=list(page)), page.start_index(), load_content_reader(queue)))
+    views = list(_iter_copy_views(rows.filter(pk__in=list(page)), page.start_index(), load_content_reader(queue)))
     context = {
         "broker": broker,
         "queue": {"vhost": vhost, "name": queue},
@@ -75,6 +79,15 @@ def act_on_safety_copies(request: HttpRequest, broker_id: int, permission: Permi
         return redirect(back_url)
     context = {"broker": broker, "vhost": vhost, "facts": [("Queue", queue)], "count": len(ids), "back_url": back_url}
     return render(request, "messages/safety_copies/move.html", context)
+
+
+def _iter_copy_views(
+    rows: QuerySet[ArchivedMessage], first_number: int, reader: ContentReader
+) -> Iterator[MessageView]:
+    for number, row in enumerate(iter_loaded_messages(rows.values_list("pk", flat=True)), first_number):
+        content = reader.read(read_content(row))
+        kept = MessageEvent(datetime_from_ms(row.archived_ms), "ok", "ok", "Archived by", "Warren", "")
+        yield build_message_view(number, content, bytes(row.digest).hex(), kept, archive_id=row.pk, note=row.note)
 
 
 def _filter_by_replay(request: HttpRequest, copies: QuerySet[ArchivedMessage]) -> QuerySet[ArchivedMessage]:

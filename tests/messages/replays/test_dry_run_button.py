@@ -1,8 +1,7 @@
 """Tests for the dialog's title and start button after a dry run."""
 
 from brokers.messages.ledger.spec import Target
-from dashboard.messages.queries.replays.dialog_title import build_dialog_title
-from dashboard.messages.queries.replays.dry_run import Amount, DryRunSummary, Way
+from dashboard.messages.queries.replays.dry_run import Amount, DryRunSummary, Way, build_dialog_title
 from tests.support.cases import all_cases
 
 

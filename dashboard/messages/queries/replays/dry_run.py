@@ -1,22 +1,25 @@
-"""A compact summary of a dry run, stored with its replay and shown on the replay's page."""
+"""A compact summary of a dry run, stored with its replay, and the dialog's title and button for it."""
 
 import re
 from collections import defaultdict
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from brokers.core.text import formats
+from brokers.core.text.formats import isolate_bidi_text
 from brokers.core.text.wording import format_quantity
 from brokers.core.units.plurals import pluralize
 from brokers.messages.content.reading import MASK, ContentReader
+from brokers.messages.ledger.spec import Target
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
 from brokers.messages.sending.preparing.dry_run_report import DryRun, Duplicates, HeldBackCount
 
 # The maximum number of routes, keys and reasons listed. The rest are only counted.
 _NAMED = 6
 _HEADERS_NAMED = 3
+_NAMED_QUEUES: Final = 2
 _UNROUTABLE_KEY = re.compile(r"\A(No queue .*?\bkey ).*", re.DOTALL)
 
 
@@ -189,3 +192,24 @@ def load_stored_dry_run_summary(progress: Mapping[str, Any]) -> DryRunSummary | 
     """Return the dry run summary stored in a job's progress, or None if there was no dry run."""
     stored = progress.get("dry_run")
     return None if stored is None else msgspec.convert(stored, DryRunSummary)
+
+
+def build_dialog_title(verb: str, amount: Amount, target: Target | None, summary: DryRunSummary) -> str:
+    """For example, `Replay 208 messages to billing.charge?`."""
+    if target is None:
+        return f"{verb} {amount}?"
+    return f"{verb} {amount} to {_describe_target(amount, target, summary)}?"
+
+
+def _describe_target(amount: Amount, target: Target, summary: DryRunSummary) -> str:
+    if target.kind == "queue":
+        return isolate_bidi_text(target.queue)
+    # Unread messages may be routed to other queues.
+    knows_all_queues = amount.is_exact and not summary.others and all(way.queues for way in summary.ways)
+    if knows_all_queues and len(summary.queues) > _NAMED_QUEUES:
+        return f"{len(summary.queues)} queues"
+    if knows_all_queues and summary.queues:
+        return " and ".join(map(isolate_bidi_text, summary.queues))
+    if target.kind == "exchange":
+        return f"exchange {isolate_bidi_text(target.exchange)}" if target.exchange else "the default exchange"
+    return "the source queue" if target.kind == "own_queue" else "the original exchange"
