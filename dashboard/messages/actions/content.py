@@ -69,7 +69,6 @@ def delete_masking_rule(actor: Actor, rule: MaskingRule) -> None:
 
 
 def describe_masking_rule(kind: str, pattern: str) -> str:
-    """Return a masking rule's display label."""
     return DETECTORS[pattern].label if kind == MaskingRule.Kind.DETECTOR else pattern
 
 

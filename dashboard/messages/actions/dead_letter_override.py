@@ -16,10 +16,7 @@ _RESULTS = {
 def override_dead_letter_queue_detection(
     actor: Actor, broker: Broker, vhost: str, name: str, override: bool | None
 ) -> str:
-    """Set whether a queue is treated as a dead-letter queue, and return a status message.
-
-    An `override` of None restores automatic detection. Raises RefusedError.
-    """
+    """Return a status message. An `override` of None restores automatic detection. Raises RefusedError."""
     with act(
         actor,
         "queue.dead_letter_override",

@@ -40,10 +40,7 @@ _NOT_ROUTED = {
 
 @dataclass(frozen=True, slots=True)
 class OriginalMessage:
-    """A message as it was before the user edited it, and where it is stored: in a queue or in Warren's archive.
-
-    `digest` is the hexadecimal hash that identifies the message.
-    """
+    """A message before the user edited it, in a queue or in the archive. `digest` is its hexadecimal hash."""
 
     vhost: str
     queue: str
@@ -85,10 +82,7 @@ def build_edit_request(
 
 
 def _list_changes(original: RawMessage, edited: RawMessage) -> tuple[str, ...]:
-    """Return the names of the properties that differ between two messages, plus "body" if the bodies differ.
-
-    The result goes into the audit log, so it contains no values.
-    """
+    """Return the names of the changed properties, and "body" if it changed. The audit log must get no values."""
     before, after = decode_properties(original.properties), decode_properties(edited.properties)
     names = [field.name for field in fields(before) if getattr(before, field.name) != getattr(after, field.name)]
     return (*names, "body") if original.body != edited.body else tuple(names)

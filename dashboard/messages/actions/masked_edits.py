@@ -35,11 +35,7 @@ _decoder = json.JSONDecoder(object_pairs_hook=_reject_duplicate_keys)
 
 @dataclass(frozen=True, slots=True)
 class EditableBody:
-    """A message body prepared for editing, with its sensitive values replaced by placeholders.
-
-    `text` is the body with the placeholders, and is safe to show. `hidden` holds the values that were replaced, as
-    JSON.
-    """
+    """`text` has placeholders for the masked values, and is safe to show. `hidden` has those values, as JSON."""
 
     text: str
     hidden: tuple[str, ...] = ()
@@ -62,11 +58,7 @@ class EditableBody:
 
 
 def replace_masked_values_with_placeholders(text: str, masked_text: str) -> EditableBody | None:
-    """Prepare a JSON body for editing by replacing its sensitive values with placeholders.
-
-    `masked_text` is the same body after masking, and shows which values are sensitive. Return None if either text isn't
-    valid JSON.
-    """
+    """`masked_text` is the same body after masking. Return None if either text isn't valid JSON."""
     try:
         value, masked = _decoder.decode(text), _decoder.decode(masked_text)
         spans = list(_find_masked_ranges(text, len(text) - len(text.lstrip(" \t\r\n")), value, masked))
@@ -81,8 +73,7 @@ def replace_masked_values_with_placeholders(text: str, masked_text: str) -> Edit
 def _find_masked_ranges(text: str, start: int, value: Any, masked: Any) -> Iterator[tuple[int, int]]:
     """Yield the (start, end) offsets in the JSON `text` of each value that masking hides.
 
-    The function is recursive. `value` is the parsed JSON value at offset `start`, and `masked` is that value after
-    masking.
+    `value` is the parsed JSON value at offset `start`, and `masked` is that value after masking.
     """
     if (
         isinstance(value, dict)

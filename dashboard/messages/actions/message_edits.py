@@ -22,10 +22,7 @@ def normalize_newlines_and_nul_characters(text: str) -> str:
 
 
 def apply_body_edit(original: str, edited: str) -> str:
-    """Apply a user's edit to a message body, preserving the original line endings.
-
-    Lines that the user added get the line ending that is most common in the original.
-    """
+    """Keep the original line endings. Added lines get the one that is most common in the original."""
     endings = Counter(_LINE_ENDING.findall(original)).most_common(1)
     default_ending = endings[0][0] if endings else "\n"
     old, new = _LINE.findall(original), _LINE.findall(edited)
@@ -56,10 +53,7 @@ def _apply_line_edit(original: str, edited: str, default_ending: str) -> str:
 
 
 def _pair_new_items_with_old_indexes(old: Sequence[str], new: Sequence[str]) -> Iterator[tuple[int | None, str]]:
-    """Yield an (index, item) pair for each item in `new`.
-
-    The index is the position of the corresponding item in `old`, or None if the item was inserted.
-    """
+    """Yield each item in `new` with the index of its counterpart in `old`, or with None if it was inserted."""
     start = _get_common_prefix_length(old, new)
     end = _get_common_prefix_length(old[start:][::-1], new[start:][::-1])
     old_end, new_end = len(old) - end, len(new) - end

@@ -44,10 +44,7 @@ from dashboard.messages.actions.team_limit import require_own_receivers
 def choose_peek_method(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = None
 ) -> tuple[QueueProperties, PeekPlan]:
-    """Return a queue's properties and a plan for how to peek at its messages.
-
-    Requires the peek permission. This reads no messages, so it isn't recorded in the audit log.
-    """
+    """Requires the peek permission. This reads no messages, so it isn't recorded in the audit log."""
     require_permission(actor.rights, Permission.PEEK, broker, vhost, queue)
     with failures.convert_broker_errors(actor.rights, broker):
         return plan_peek(broker, vhost, queue, max_count, allow_policy=allow_policy)
@@ -90,10 +87,7 @@ def scan_messages(
     *,
     allow_policy: bool | None = None,
 ) -> scanning.Scan:
-    """Peek at a queue, and group the messages that match `which` by the cause of their failure.
-
-    Requires the peek permission.
-    """
+    """Peek at a queue, and group the messages that match `which` by failure cause. Requires the peek permission."""
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         report = scanning.peek_and_group_messages(
             broker, vhost, queue, max_count, which=which, by_whom=actor.who, allow_policy=allow_policy

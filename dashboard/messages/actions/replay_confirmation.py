@@ -29,10 +29,7 @@ _BODY_SIZE = 4096
 
 
 def preview_replay(request: JobRequest, report: DryRun) -> Preview:
-    """Turn a dry run into the preview that the user must confirm.
-
-    The preview shows how many messages will leave the source, and warns if a full target queue would drop messages.
-    """
+    """Preview how many messages will leave the source, and warn if a full target queue would drop messages."""
     spec = request.spec
     losses = [_describe_source_loss(request, _estimate_max_count(spec, report))]
     if report.full and spec.max_backlog is None:

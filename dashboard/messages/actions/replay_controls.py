@@ -29,11 +29,9 @@ _STOPPING_S = 3.0
 
 
 def pause_resume_or_cancel_replay(actor: Actor, job: Job, verb: Verb) -> Job:
-    """Pause, resume or cancel a replay, and return the updated job.
+    """Return the updated job. Raises RefusedError, and JobEndedError if the replay has ended.
 
     A running replay stops only after it finishes the messages in flight, so pausing or canceling may block briefly.
-
-    Raises RefusedError, and JobEndedError if the replay has ended.
     """
     with _audit_job_action(actor, f"letters.{verb}_replay", job, only_stops=verb != "resume") as done:
         steered = {"pause": jobs.pause_job, "resume": jobs.resume_job, "cancel": jobs.cancel_job}[verb](job.pk)

@@ -75,10 +75,7 @@ def record_scan_view_in_audit_log(actor: Actor, scan: Scan) -> None:
 
 
 def discard_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> None:
-    """Delete the copies of a queue's messages that Warren stored when it scanned the queue or its archive.
-
-    The queue itself and the history of its failures are not affected.
-    """
+    """Delete the stored copies of a scan's messages. The queue and the history of its failures are not affected."""
     with _begin_audited_scan_action(actor, "discard_scan", broker, vhost, queue):
         scans = broker.scans.filter(vhost=vhost, queue=queue, kind=ScanKind.choose(is_archive=is_archive))
         discard_scans(scans if is_archive else scans.filter(revision__gt=0))
@@ -87,7 +84,6 @@ def discard_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_arc
 
 
 def add_note(actor: Actor, group: FailureGroup, text: str) -> GroupEvent:
-    """Add a note to a group of failed messages."""
     # The audit log has more readers than the group, and a note may quote a message.
     with _begin_audited_scan_action(
         actor, "describe_group", group.broker, group.vhost, group.queue, group=group.key

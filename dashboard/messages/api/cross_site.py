@@ -6,10 +6,7 @@ from dashboard.core.api.errors import ProblemError
 
 
 def reject_cross_site_request(request: HttpRequest) -> None:
-    """Reject a cross-site request that is authenticated by a browser session.
-
-    This check is needed because a peek or a reveal has side effects even though it is a GET request.
-    """
+    """Refuse another site's use of a browser session, because a peek or a reveal is a GET with side effects."""
     if "Authorization" in request.headers:
         return
     site = request.headers.get("Sec-Fetch-Site")

@@ -295,7 +295,6 @@ class PutBack(Schema):
 
 
 def serialize_content(content: Content) -> dict[str, Any]:
-    """Serialize a message together with its decoded body and masking details."""
     body = content.body
     is_decoded = body.form is BodyForm.DECODED or (body.is_structured and bool(body.compression))
     decoded = {"format": body.format or "JSON", "value": msgspec.Raw(body.data)} if is_decoded else None

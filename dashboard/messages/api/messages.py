@@ -311,10 +311,7 @@ def move_safety_copies(request: HttpRequest, broker_id: int, body: shapes.Chosen
 
 
 def get_broker_vhost_and_name(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
-    """Return the broker, vhost name and queue or exchange name that a URL path refers to.
-
-    Raises Http404 if the user can't see the vhost.
-    """
+    """Decode a URL path's vhost and its queue or exchange name. Raises Http404 if the user can't see the vhost."""
     person = get_api_rights(request)
     broker, place = get_broker_or_404(person, broker_id), decode_path_segment(vhost)
     require_vhost_access(person, broker, place)

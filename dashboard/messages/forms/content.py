@@ -32,7 +32,6 @@ class MaskingRuleForm(Form):
     pattern = Text("Name, path or expression", mono=True, max_length=500)
 
     def clean(self) -> dict[str, Any]:
-        """Require a pattern, unless the user selected one of the built-in patterns."""
         kind = self.cleaned_data.get("kind", "")
         if kind.startswith(_DETECTOR):
             return {"kind": MaskingRule.Kind.DETECTOR.value, "pattern": kind.removeprefix(_DETECTOR)}
@@ -42,8 +41,6 @@ class MaskingRuleForm(Form):
 
 
 class MaskingTestForm(Form):
-    """The form for testing the masking rules on a sample message body."""
-
     sample = Text("Sample body", rows=6, required=True, max_length=100_000, example='{"password": "hunter2"}')
 
 
@@ -67,8 +64,6 @@ class _MultipleFileField(forms.Field):
 
 
 class SchemaForm(Form):
-    """The form for uploading the files of a schema."""
-
     files = _MultipleFileField(  # type: ignore[assignment] # Django moves declared fields off the class
         label="Files",
         help_text="For Protobuf, select a descriptor set or .proto files. Include every imported file. For Avro, "
@@ -88,10 +83,7 @@ class SchemaForm(Form):
 
 
 class DecodingRuleForm(Form):
-    """The form for a rule that selects how message bodies are decoded.
-
-    Each choice of the `decoder` field is a JSON-encoded list: [format, schema name, type name].
-    """
+    """Each choice of the `decoder` field is a JSON-encoded list: [format, schema name, type name]."""
 
     match = Choice(
         "Match by", required=True, choices=DecodingRule.Match.choices, initial=DecodingRule.Match.QUEUE.value
@@ -110,7 +102,6 @@ class DecodingRuleForm(Form):
         self.fields["decoder"].choices = [*by_schema, ("Without a schema", plain)]  # type: ignore[attr-defined]
 
     def clean_decoder(self) -> list[str]:
-        """Parse the selected decoder into the list [format, schema name, type name]."""
         return list(json.loads(self.cleaned_data["decoder"]))
 
 
@@ -145,8 +136,6 @@ class TraceLinkForm(Form):
 
 
 class RevealForm(Form):
-    """The form that asks for a reason before masked values are revealed."""
-
     reason = Text(
         "Reason",
         example="Support ticket 4821",

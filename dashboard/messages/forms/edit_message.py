@@ -33,11 +33,9 @@ _COPIES: Final = frozenset({b"CC", b"BCC"})
 
 
 class EditMessageForm(PublishForm):
-    """The form for editing a message.
+    """`original` is the real message, and `content` is the masked version that the user sees.
 
-    `original` is the real message, and `content` is the version that the user sees, with sensitive values masked. If
-    the body can't be edited, the `body_note` attribute explains why. The constructor raises CodecError if the message's
-    properties can't be displayed.
+    `body_note` says why the body can't be edited, if so. Raises CodecError if the properties can't be displayed.
     """
 
     keep_routing_key = Checkbox(
@@ -92,10 +90,7 @@ class EditMessageForm(PublishForm):
 
     @property
     def route(self) -> tuple[str, str]:
-        """The exchange and routing key to publish to.
-
-        If either was shown masked and the user didn't change it, the original, unmasked value is returned.
-        """
+        """The exchange and routing key. A masked value that the user didn't change is replaced by the original."""
         original, shown = self._targets
 
         def get_unmasked_value(name: str) -> str:

@@ -128,7 +128,6 @@ class PublishForm(PublishTargetForm):
 
     @property
     def property_fields(self) -> list[forms.BoundField]:
-        """The property fields that are shown below the headers."""
         return [self[name] for name in _MORE]
 
     @property
@@ -136,7 +135,6 @@ class PublishForm(PublishTargetForm):
         return any(self.get_raw_field_value(name).strip() for name in ("headers", *_MORE))
 
     def clean(self) -> None:
-        """Build the message."""
         properties = decode_properties(self.original.properties)
         shown = properties_to_form_values(self.shown)
         changed = {
@@ -162,7 +160,6 @@ class PublishForm(PublishTargetForm):
             self.add_error("headers", refusal)
 
     def build_body(self) -> bytes:
-        """Return the message's body."""
         return self.get_raw_field_value("body").encode()
 
     def build_headers(self) -> Table | None:
@@ -181,10 +178,7 @@ class PublishForm(PublishTargetForm):
 
 
 def properties_to_form_values(properties: Properties) -> dict[str, Any]:
-    """Convert a message's properties to initial form values.
-
-    The text is normalized in the way that browsers do it, so that untouched fields are recognized as unchanged.
-    """
+    """Normalize the text as browsers do, so that untouched fields are recognized as unchanged."""
 
     def format_property(name: str) -> str:
         value = getattr(properties, name)

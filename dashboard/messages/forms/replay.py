@@ -123,10 +123,7 @@ class ReplayForm(Form):
         super().__init__(data)
 
     def set_target_broker_choices(self, broker: Broker, brokers: Iterable[tuple[str, str]]) -> None:
-        """Set the choices of the target broker dropdown.
-
-        `broker` is the broker that the messages come from. `brokers` lists the possible targets as (ID, name) pairs.
-        """
+        """`broker` is the source broker. `brokers` lists the possible targets as (ID, name) pairs."""
         self.fields["to_vhost"].widget.attrs["placeholder"] = self.data["vhost"]
         others = [(key, name) for key, name in brokers if key != str(broker.pk)]
         self.fields["to_broker"].widget = forms.Select(choices=[("", f"{broker.name} (same broker)"), *others])
@@ -235,10 +232,7 @@ def parse_target_vhost(params: QueryDict) -> str | None:
 
 
 def parse_replay_rate(text: str) -> float | None:
-    """Parse the message rate that the user entered when resuming a replay.
-
-    Return None if the text is blank. Raises ActionRefusedError if it is invalid.
-    """
+    """Return None if the text is blank. Raises ActionRefusedError if it is invalid."""
     try:
         rate: float | None = ReplayForm.base_fields["rate"].clean(text)
     except forms.ValidationError as error:

@@ -63,10 +63,7 @@ def _load_queue_depths_into_cache(broker_id: int, slots: Sequence[int], first: i
 
 
 def _align_cached_depths_to_time_window(cached: tuple[int, Floats] | None, last: int) -> Floats:
-    """Return a queue's cached depths for the 24 hours that end with the 15-minute interval number `last`.
-
-    Intervals that aren't cached are NaN.
-    """
+    """Return the depths for the 24 hours that end with step number `last`, with NaN for steps that aren't cached."""
     steps = np.full(POINTS, np.nan)
     by = POINTS if cached is None else last - cached[0]
     if cached is not None and 0 <= by < POINTS:
@@ -75,10 +72,7 @@ def _align_cached_depths_to_time_window(cached: tuple[int, Floats] | None, last:
 
 
 def _resample_to_15_minutes(times_ms: NDArray[np.int64], values: Floats, last: int) -> Floats:
-    """Resample values to 15-minute intervals.
-
-    Each interval gets its last known value, or NaN if it has none.
-    """
+    """Each step gets its last known value, or NaN if it has none."""
     steps = np.full((len(values), POINTS), np.nan)
     for place, column in zip((times_ms // STEP_MS - last + POINTS - 1).tolist(), values.T, strict=True):
         if 0 <= place < POINTS:

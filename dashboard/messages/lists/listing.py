@@ -137,7 +137,6 @@ def _render_growth_cell(line: QueueRowData) -> Cell:
 
 
 def _render_oldest_message_age_cell(line: QueueRowData) -> Cell:
-    """Render the age of the oldest message. The tooltip explains how the age was determined."""
     seconds, source = line.get_metric_with_collected("time_lag"), line.get_metric("lag_source")
     if np.isnan(seconds):
         return Cell(text=formats.UNKNOWN, unknown=line.explain_why_metric_is_unknown("time_lag"))
@@ -252,7 +251,6 @@ class DeadLetterQueueRow(Row):
 
     @property
     def is_detected_by_name_only(self) -> bool:
-        """Whether only the queue's name identifies it as a dead-letter queue."""
         return not self.detail.dead_letters_of
 
     @property
@@ -264,12 +262,10 @@ class DeadLetterQueueRow(Row):
 
     @property
     def misconfiguration_labels(self) -> tuple[LabelWithTooltip, ...]:
-        """Descriptions of the problems in the queue's configuration."""
         return tuple(descriptions.describe_dlq_misconfiguration(fault) for fault in self.detail.dead_letter_faults)
 
     @property
     def static_content(self) -> object:
-        """The parts of the row that can only be updated by fetching the page again."""
         return (
             self.stale,
             self.detail.type or "",
@@ -297,7 +293,6 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
     columns = COLUMNS
 
     def get_extra_api_fields(self, rights: Rights, all_facts: Sequence[VisibleBrokerState]) -> Mapping[str, Any]:
-        """Return an extra API field, `lost`, that lists the queues whose dead letters would be lost."""
         return {
             "lost": [
                 _serialize_misconfigured_queues(group)
@@ -324,8 +319,6 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
         return build_queue_row_data(rows, chosen)
 
     def add_sparklines(self, rows: QueueRows, lines: Sequence[QueueRowData], *, live: bool) -> Sequence[QueueRowData]:
-        """Add each queue's 24-hour sparkline."""
-
         def load_depths(part: BrokerQueues, slots: NDArray[np.uint32], places: Indices) -> Floats:
             at_ms = part.snapshot.at_ms if part.snapshot else 0
             # In a broker's first hour there are too few 15-minute steps to draw a line.
@@ -353,7 +346,6 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
     def build_summary_cells(
         self, rows: QueueRows, selection: Selection, query: LettersQuery, broker: VisibleBrokerState | None
     ) -> Cells:
-        """Summarize the number of messages and name the growing queues."""
         return summary.build_summary_cells(rows, _build_vhost_mask(rows, query.vhost), selection.counts)
 
     def get_extra_page_context(
@@ -364,10 +356,6 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
         now_ms: int,
         query: LettersQuery,
     ) -> tuple[Mapping[str, Any], Cells]:
-        """Return extra template context for the list of dead-letter queues.
-
-        It lists the queues whose dead letters would be lost, and those from which the user may replay messages.
-        """
         parts = self.load_rows(rights, all_facts).parts
         queues = ((part.broker_id, part.table.objects[row]) for part in parts for row in part.visible.tolist())
         places = ((broker_id, queue.vhost, queue.name) for broker_id, queue in queues)
@@ -389,10 +377,7 @@ def _build_vhost_mask(rows: QueueRows, vhost: str) -> Flags:
 
 
 def _build_filter_masks(rows: QueueRows) -> dict[Show, Flags]:
-    """Return a boolean mask of the matching queues for each filter.
-
-    A queue doesn't match if the metric that the filter tests is unknown.
-    """
+    """A queue doesn't match a filter whose metric is unknown."""
     messages = rows.get_metric_with_collected("total")
     return {
         Show.WITH_MESSAGES: messages > 0,

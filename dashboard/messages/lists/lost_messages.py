@@ -20,10 +20,7 @@ SHOWN = 6
 
 @dataclass(frozen=True, slots=True)
 class LossyQueueGroup:
-    """A group of queues in one vhost that lose their dead letters for the same reason.
-
-    `name` and `url` identify the first queue in the group.
-    """
+    """Queues in one vhost that lose their dead letters for the same reason. `name` and `url` are the first one's."""
 
     broker: str
     vhost: str
@@ -35,15 +32,11 @@ class LossyQueueGroup:
 
     @property
     def more_queues_label(self) -> str:
-        """A label such as "and 3 more", or "" if the group has only one queue."""
         return f"and {formats.format_count(self.queues - 1)} more" if self.queues > 1 else ""
 
 
 def find_queues_losing_dead_letters(parts: Iterable[BrokerQueues]) -> tuple[LossyQueueGroup, ...]:
-    """Return the queues whose dead letters would be lost, grouped by cause, largest group first.
-
-    Only queues that the user can see are included.
-    """
+    """Return the visible queues whose dead letters would be lost, grouped by cause, largest group first."""
     groups = []
     for part in parts:
         for group in _get_misconfigured_queue_groups(part):
@@ -94,11 +87,7 @@ _cache: BrokerCache[tuple[QueueAttributeColumns, tuple[_MisconfiguredQueueGroup,
 
 
 def _get_misconfigured_queue_groups(part: BrokerQueues) -> tuple[_MisconfiguredQueueGroup, ...]:
-    """Return the queues on a broker whose dead-letter routing is broken, grouped by cause.
-
-    Queues that are themselves dead-letter queues are skipped. The result is cached until the broker's definitions
-    change.
-    """
+    """Dead-letter queues themselves are skipped. The result is cached until the broker's definitions change."""
     cached = _cache.get(part.broker_id)
     if cached is None or cached[0] is not part.traits:
         cached = _cache[part.broker_id] = part.traits, _group_misconfigured_queues(part.traits)
@@ -130,7 +119,6 @@ def _group_misconfigured_queues(traits: QueueAttributeColumns) -> tuple[_Misconf
 
 
 def _describe_where_dlx_is_set(fault: DeadLetterProblem, detail: QueueDetail) -> str:
-    """Describe whether a queue's dead-letter exchange is set by an argument or by a policy."""
     if fault.code is Code.CYCLE:
         return ""
     if "x-dead-letter-exchange" in detail.arguments:

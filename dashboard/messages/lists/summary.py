@@ -17,10 +17,7 @@ _NAMED = 2
 
 
 def build_summary_cells(rows: QueueRows, in_scope: Flags, counts: Mapping[str, int]) -> Cells:
-    """Return the summary shown above the list of dead-letter queues.
-
-    `counts` holds the number of queues that match each filter.
-    """
+    """`counts` holds the number of queues that match each filter."""
     return {
         "page.said": Cell(text=_describe_totals(rows.get_metric_with_collected("total")[in_scope], counts["letters"])),
         "page.grow": Cell(text=_describe_growing_queue_count(counts["growing"])),

@@ -12,11 +12,7 @@ _MAX_TEXT: Final = 60
 
 
 def find_distinguishing_fields(contents: Sequence[Content]) -> list[list[tuple[str, str]]]:
-    """For each message, return the (name, value) pairs of the body fields that tell the messages apart.
-
-    A field is included if its value differs between messages and is not masked. The fields with the most distinct
-    values come first.
-    """
+    """Return the (name, value) pairs of body fields that differ and aren't masked, most distinct values first."""
     read = [dict(islice(content.iter_body_fields(), _COMPARED_FIELDS)) for content in contents]
     values: dict[str, set[str]] = {}
     for fields in read:
@@ -29,10 +25,7 @@ def find_distinguishing_fields(contents: Sequence[Content]) -> list[list[tuple[s
 
 
 def describe_distinguishing_fields(contents: Sequence[Content]) -> list[str]:
-    """Return a short summary of each message, made of the body fields that differ between messages.
-
-    An example is `payout 112 · amount 700`.
-    """
+    """Return a short summary of each message, such as `payout 112 · amount 700`."""
     return [
         " · ".join(f"{name} {value}" for name, value in fields[:_SHOWN_FIELDS])
         for fields in find_distinguishing_fields(contents)

@@ -22,8 +22,6 @@ _MAX_EVENTS: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """One event in the history of a group of similar dead letters, such as a note or a replay."""
-
     kind: str
     at_ms: int
     by_whom: str = ""
@@ -43,12 +41,10 @@ class HistoryEntry:
 
     @property
     def not_failed_again_count(self) -> int:
-        """The number of replayed messages that have not been dead-lettered again."""
         return max(0, self.replayed - self.count)
 
 
 def load_failure_group_events(group: FailureGroup) -> list[GroupEvent]:
-    """Return the latest events, such as replays and notes, for a group of similar dead letters."""
     return list(group.events.order_by("-at_ms", "-pk")[:_MAX_EVENTS])
 
 

@@ -75,7 +75,6 @@ class DeadLetterGroupRow:
         return render_sparkline(self.scanned.trend) if self.scanned.trend else None
 
     def matches_search(self, text: str) -> bool:
-        """Return whether the search text occurs in the error, message type, queue names or team name, ignoring case."""
         summary = self.summary
         parts = (
             summary.title,

@@ -74,10 +74,7 @@ def get_failure_group_or_404(rights: Rights, broker: Broker, vhost: str, queue: 
 
 
 class DeadLetterGroupDetails:
-    """The details of a group of dead letters with the same error.
-
-    Properties are computed on first use and can raise ScanUnavailableError.
-    """
+    """Properties are computed on first use and can raise ScanUnavailableError."""
 
     def __init__(self, scan: Scan, scanned: ScanGroup) -> None:
         self.scan = scan
@@ -107,10 +104,7 @@ class DeadLetterGroupDetails:
 
     @property
     def last_failure_timestamp(self) -> int | None:
-        """The time of the latest failure, in Unix seconds.
-
-        This includes replayed messages that failed again.
-        """
+        """In Unix seconds. This includes replayed messages that failed again."""
         returns = [event.at_ms // 1000 for event in self.events if event.kind == GroupEvent.Kind.CAME_BACK]
         return max(
             filter(
@@ -173,18 +167,12 @@ class DeadLetterGroupDetails:
 
     @cached_property
     def field_summaries(self) -> list[FieldSummary]:
-        """Summaries of the message fields that have the same value in several of this group's messages.
-
-        The fields that best distinguish this group from the other messages come first.
-        """
+        """The fields that have the same value in several of this group's messages, most distinctive first."""
         others = self.selected_messages.index.remaining_mask & ~self._group_membership_mask
         return summarize_fields(load_columns(self.scan), self.selected_messages.mask, others)
 
     def get_displayed_fields(self, added: Sequence[str]) -> list[CommonFieldValues]:
-        """Return the message fields to display, each with its most common values.
-
-        The fields that best distinguish this group come first, followed by any other fields named in `added`.
-        """
+        """Return the fields that best distinguish this group, followed by any others that are named in `added`."""
         shown = select_distinctive_fields(self.field_summaries)
         shown += [field for field in self.field_summaries if field.name in added and field not in shown]
         return [self._format_common_field_values(field) for field in shown]
@@ -253,10 +241,7 @@ class DeadLetterGroupDetails:
 
 
 def split_field_into_label_and_source(name: str) -> tuple[str, str]:
-    """Split a dotted message field name into a (label, source) pair.
-
-    The source is the part of the message that contains the field, such as the headers or the body.
-    """
+    """The source is the part of the message that contains the field, such as the headers or the body."""
     source, _, label = name.partition(".")
     return (
         (formats.escape_bidi_controls(label), _FIELD_SOURCES[source])
@@ -271,8 +256,5 @@ def _describe_value_frequency(value: FieldValue) -> str:
 
 
 def format_percent(share: float) -> str:
-    """Format a fraction as a percentage.
-
-    Values close to 0 or 1 are shown as `<1%` or `>99%`, because rounding them would hide rare cases.
-    """
+    """Show fractions close to 0 or 1 as `<1%` or `>99%`, because rounding them would hide rare cases."""
     return "<1%" if 0 < share < 0.01 else ">99%" if 0.99 < share < 1 else f"{share:.0%}"

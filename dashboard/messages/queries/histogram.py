@@ -34,11 +34,7 @@ Times = NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
-    """One time interval of the histogram, with counts of the messages that were dead-lettered in it.
-
-    `came_back` counts messages that failed again after a replay. `removed` counts messages that have since left the
-    queue.
-    """
+    """Failures in one interval. `came_back` messages failed again after a replay, and `removed` ones left the queue."""
 
     start_s: int
     failed: int
@@ -64,8 +60,6 @@ class EventMarker:
 
 @dataclass(frozen=True, slots=True)
 class BarSegment:
-    """One segment of a stacked bar in the histogram."""
-
     css: str
     x: float
     y: float
@@ -75,8 +69,6 @@ class BarSegment:
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """A histogram of failure times, in buckets of `step_s` seconds."""
-
     step_s: int
     buckets: list[Bucket]
 
@@ -152,10 +144,7 @@ class Histogram:
         return ticks
 
     def place_markers_on_time_axis(self, flags: Sequence[EventMarker]) -> list[EventMarker]:
-        """Position event markers on the time axis, shortening any labels that would overlap.
-
-        If there are too many markers, only the most recent ones are returned.
-        """
+        """Shorten the labels that would overlap. If there are too many markers, keep only the most recent ones."""
         inside = sorted((flag for flag in flags if self.start_s <= flag.at_s <= self.end_s), key=lambda one: -one.at_s)
         placed, limit = [], 102.0
         for flag in inside[:_MAX_FLAGS]:

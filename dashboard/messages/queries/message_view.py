@@ -67,8 +67,6 @@ class MessageEvent:
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """A header with its AMQP type."""
-
     name: str
     type: str
     value: SafeString
@@ -166,10 +164,7 @@ def _render_masked_text(text: str) -> SafeString:
 
 
 def parse_header_timestamp(time_s: int | None) -> dt.datetime | None:
-    """Convert a header's Unix timestamp (in seconds) to a datetime.
-
-    Return None if the timestamp is out of range, which can happen because publishers can put any number in a header.
-    """
+    """Return None if the Unix timestamp is out of range, because publishers can put any number in a header."""
     return dt.datetime.fromtimestamp(time_s, dt.UTC) if time_s and 0 < time_s < _LATEST else None
 
 
@@ -268,7 +263,6 @@ def _is_small_enough_to_embed_in_page(message: RawMessage) -> bool:
 
 
 def build_download_url(message: RawMessage) -> str:
-    """Return the message as a `data:` URL."""
     return f"data:application/json;base64,{base64.b64encode(encode_message_as_json(message)).decode()}"
 
 

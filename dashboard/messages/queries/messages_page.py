@@ -17,10 +17,7 @@ SHOWN: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class MessagesPage:
-    """A page of messages from a peek.
-
-    `read` is the total number of messages that were read. `count` is the number that match the search.
-    """
+    """`read` is the number of messages that a peek read. `count` is the number that match the search."""
 
     count: int
     messages: tuple[MessageView, ...]
@@ -43,12 +40,10 @@ class MessagesPage:
 
     @property
     def previous_page_offset(self) -> int:
-        """The number of messages to skip to show the previous page."""
         return max(0, self.skipped - SHOWN)
 
 
 def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) -> MessagesPage:
-    """Return the messages that a peek found in a queue."""
     reader = load_content_reader(queue)
     contents = [reader.read(entry.raw) for entry in scan.messages]
     views = [
@@ -73,7 +68,6 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
 def _add_previews_of_differing_fields(
     messages: Sequence[MessageView], contents: Sequence[Content]
 ) -> tuple[MessageView, ...]:
-    """Set each message's preview to the fields that distinguish it from the others."""
     return tuple(
         replace(message, start=text or message.start)
         for message, text in zip(messages, describe_distinguishing_fields(contents), strict=True)

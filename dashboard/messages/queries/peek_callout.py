@@ -58,17 +58,14 @@ class PeekNotice:
 
     @property
     def unacked_messages_note(self) -> str:
-        """A note about unacked messages held by consumers, or "" if there are none."""
         return f"{describe_unacked_messages(self.held)} Warren can't read them. {HOW_TO_FREE}" if self.held else ""
 
     @property
     def disabled_button_reasons(self) -> tuple[str, ...]:
-        """The reasons why the Peek and Archive buttons are disabled, without duplicates."""
         return tuple(dict.fromkeys(filter(None, (self.why_no_peek, self.why_no_archive))))
 
     @property
     def can_peek(self) -> bool:
-        """Whether peeking is enabled and the queue is not known to be empty."""
         return not self.why_no_peek and self.ready != 0
 
     def without_archiving(self, missing: str) -> PeekNotice:
@@ -89,12 +86,9 @@ class PeekNotice:
 def fetch_peek_notice(
     broker: Broker, vhost: str, queue: str, number: int, missing: str, *, sees_all_vhosts: bool
 ) -> PeekNotice:
-    """Query the broker and return a notice that explains how peeking would affect the queue.
+    """Query the broker. `missing` is the error message if the user lacks the peek permission, and otherwise empty.
 
-    `missing` is the error message to show if the user lacks the peek permission, and is empty otherwise.
-
-    If the query fails, the notice includes the error only for users who can see all vhosts, because the error can
-    reveal a host name.
+    A broker error can reveal a host name, so the notice includes it only for users who can see all vhosts.
     """
     try:
         (info, plan), reach = plan_scan(broker, vhost, queue, number)
@@ -112,7 +106,6 @@ def fetch_peek_notice(
 
 
 def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missing: str = "") -> PeekNotice:
-    """Return the notice that explains how peeking would affect the queue."""
     wording = describe_peek(plan, facts, queue)
     why_no_peek = why_no_archive = missing
     if not missing and facts.ready == 0:
@@ -137,9 +130,7 @@ def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missin
 
 
 def parse_peek_count(text: str, usual: int = USUAL) -> int:
-    """Parse the number of messages to peek at, and clamp it to the allowed range. Return `usual` if the text is
-    invalid.
-    """
+    """Clamp the number to the allowed range. Return `usual` if the text is invalid."""
     return min(MOST, max(1, parse_message_count(text, usual)))
 
 

@@ -46,10 +46,7 @@ _DELETE: Final = ActionButton("Delete", "pages:delete_selection", "trash", css="
 
 @dataclass(frozen=True, slots=True)
 class AllowedActions:
-    """Whether the user may replay or delete the selected messages.
-
-    `unavailable` gives the reason if neither action is allowed.
-    """
+    """`unavailable` gives the reason if the user may neither replay nor delete the selected messages."""
 
     params: list[tuple[str, str]]
     is_archive: bool
@@ -90,7 +87,6 @@ class SampleMessage:
 
 
 def get_allowed_actions(rights: Rights, scan: Scan, selection: Selection) -> AllowedActions:
-    """Return the actions that the user may run on the selected messages."""
     query = parse_qsl(urlencode(build_query_params_for_action(scan, selection), doseq=True), keep_blank_values=True)
     may_purge = rights.has_permission(Permission.PURGE, scan.broker_id, scan.vhost, scan.queue)
     queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
@@ -108,10 +104,7 @@ def get_allowed_actions(rights: Rights, scan: Scan, selection: Selection) -> All
 
 
 def load_messages_for_display(scan: Scan, index: ScanIndex, reader: ContentReader, rows: Rows) -> list[MessageView]:
-    """Load the scanned messages in `rows` for display, with sensitive values masked.
-
-    Each message's one-line preview shows the body fields that distinguish it from the others.
-    """
+    """Sensitive values are masked. Each preview shows the body fields that distinguish a message from the others."""
     messages = list(iter_messages(scan, index, rows))
     contents = [reader.read(message.raw) for message in messages]
     views = [
@@ -122,10 +115,7 @@ def load_messages_for_display(scan: Scan, index: ScanIndex, reader: ContentReade
 
 
 def load_sample_messages(scan: Scan, index: ScanIndex, reader: ContentReader, rows: Rows) -> list[SampleMessage]:
-    """Load the scanned messages in `rows` as samples, each with a short label.
-
-    Sensitive values are masked.
-    """
+    """Sensitive values are masked."""
     messages = list(iter_messages(scan, index, rows))
     contents = [reader.read(message.raw) for message in messages]
     samples = []

@@ -58,12 +58,10 @@ class ScanStatus:
 
     @property
     def scanned_at(self) -> dt.datetime | None:
-        """When the queue was read."""
         return datetime_from_ms(self.scan.scanned_ms) if self.scan else None
 
     @property
     def expires_at(self) -> dt.datetime | None:
-        """When the scan will be deleted."""
         return datetime_from_ms(self.scan.expires_ms) if self.scan else None
 
     @property
@@ -87,10 +85,7 @@ def datetime_from_ms(at_ms: int | None) -> dt.datetime | None:
 
 
 def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> ScanStatus:
-    """Return the status of a queue's latest scan, including any scan that is in progress.
-
-    Raises RefusedError if the user lacks the peek permission.
-    """
+    """Return the status of the latest scan and of any running one. Raises RefusedError without the peek permission."""
     require_permission(rights, Permission.PEEK, broker, vhost, queue)
     if is_archive:
         return _get_archive_status(broker, vhost, queue)
@@ -132,18 +127,13 @@ def _get_archive_status(broker: Broker, vhost: str, queue: str) -> ScanStatus:
 
 
 def describe_scan_failure(rights: Rights, broker: Broker, job: Job) -> str:
-    """Return the error message for a failed scan.
-
-    Errors from the broker can reveal its host name, so users who can see only some vhosts get a generic message
-    instead.
-    """
+    """A broker's error can reveal its host name, so users who can see only some vhosts get a generic message."""
     if job.progress.get("broker_error") and not rights.can_see_whole_broker(broker.pk):
         return f"Could not read the queue on {broker.name}. An administrator can see why in the audit log."
     return job.detail
 
 
 def get_scan_progress(job: Job) -> ScanProgress:
-    """Describe what a scan job is doing."""
     counts = job.counts
     if (
         job.state == JobState.QUEUED

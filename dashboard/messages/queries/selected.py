@@ -34,10 +34,7 @@ _LISTED: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class ScanSelection:
-    """The messages that a user selected from a queue scan.
-
-    If the user selected exactly one group of similar dead letters, `title` is the group's title. Otherwise it is empty.
-    """
+    """The messages that a user selected from a scan. `title` is empty unless they selected exactly one group."""
 
     scan: Scan
     selection: Selection
@@ -114,7 +111,6 @@ def read_param(query: QueryDict, name: str) -> str:
 
 
 def parse_message_selection(query: QueryDict) -> Selection:
-    """Parse the query parameters that select messages by error, digest, search text or field value."""
     return Selection(
         groups=tuple(dict.fromkeys(remove_nul_characters(key) for key in query.getlist("group"))),
         digests=tuple(query.getlist("digest")),
@@ -164,9 +160,6 @@ def get_scan_messages_url(scan: Scan, selection: Selection) -> str:
 
 
 def build_query_params_for_action(scan: Scan, selection: Selection) -> dict[str, str | tuple[str, ...]]:
-    """Return the query parameters for an action on the selected messages.
-
-    They include the scan's ID, so that the action leaves out the messages that a rescan adds.
-    """
+    """The parameters include the scan's ID, so that the action leaves out the messages that a rescan adds."""
     place = build_place_query(scan.vhost, scan.queue, is_archive=scan.is_archive)
     return {**place, "scan": str(scan.revision), **selection.to_query()}

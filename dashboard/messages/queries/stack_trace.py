@@ -40,10 +40,7 @@ _LIBRARY: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class TraceLine:
-    """A line of a stack trace, split into parts so that the function name can be highlighted.
-
-    `is_top` is true for the application frame in which the error occurred.
-    """
+    """Split so that the function can be highlighted. `is_top` marks the application frame where the error occurred."""
 
     kind: Kind
     before: str
@@ -59,20 +56,14 @@ class TraceLine:
 
 @dataclass(frozen=True, slots=True)
 class TraceBlock:
-    """Consecutive lines of a stack trace that are shown or collapsed together.
-
-    `folded` is the number of collapsed library frames.
-    """
+    """Consecutive lines that are shown or collapsed together. `folded` is the number of collapsed library frames."""
 
     lines: tuple[TraceLine, ...]
     folded: int = 0
 
 
 def collapse_library_frames(trace: str) -> list[TraceBlock]:
-    """Split a stack trace into blocks, collapsing consecutive library frames.
-
-    Nothing is collapsed if the trace has no application frames.
-    """
+    """Nothing is collapsed if the trace has no application frames."""
     texts = [escape_bidi_controls(text[:_MAX_LINE]) for text in trace.strip("\r\n").splitlines()]
     if len(texts) > _MAX_LINES:
         half = _MAX_LINES // 2

@@ -157,10 +157,7 @@ def _load_message_from_archive(request: HttpRequest, broker: Broker, source: Rep
 
 
 def _load_message_from_queue_scan(request: HttpRequest, broker: Broker) -> OriginalMessage:
-    """Return the message to edit, taken from the queue's latest scan.
-
-    Raises ScanUnavailableError if the scan can't be read, and ActionRefusedError if the message can't be edited.
-    """
+    """Raises ScanUnavailableError if the scan can't be read, and ActionRefusedError if the message can't be edited."""
     if find_latest_scan(broker.pk, read_param(request.GET, "vhost"), read_param(request.GET, "name")) is None:
         raise ActionRefusedError("Editing requires a current copy. Peek at the queue under Dead letters first.")
     found = find_selected_messages(get_request_rights(request), broker, request.GET)

@@ -45,10 +45,7 @@ from dashboard.messages.views.scans import build_scan_context, redirect_to_colle
 @require_safe
 @retry_if_rescanned
 def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show a group of dead letters that failed in the same way.
-
-    The `message` query parameter selects which one is shown as an example, and `show` lists extra fields to display.
-    """
+    """The `message` query parameter selects the sample message, and `show` lists extra fields to display."""
     if response := redirect_to_collected(request, broker_id):
         return response
     rights, group = get_request_rights(request), _get_group_or_404(request, broker_id)
@@ -78,7 +75,6 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_http_methods(["GET", "POST"])
 def add_group_note(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Add a note to a group of similar dead letters."""
     group = _get_group_or_404(request, broker_id)
     form = GroupNoteForm(request.POST if request.method == "POST" else None)
     if form.is_valid():
@@ -90,7 +86,6 @@ def add_group_note(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_POST
 def silence_or_unsilence_group(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Silence or unsilence a group of similar dead letters, depending on the `silenced` POST field."""
     group = _get_group_or_404(request, broker_id)
     acting.set_group_silenced(get_request_actor(request), group, silenced=request.POST.get("silenced") == "1")
     messages.success(

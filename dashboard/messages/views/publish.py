@@ -43,11 +43,7 @@ from dashboard.messages.queries.replays.replay_targets import list_target_queue_
 @csrf_exempt  # `_handle_post` checks the token, because the CSRF middleware would reject a large form with a bare 400
 @require_http_methods(["GET", "POST"])
 def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show the form for publishing a message, and publish the message on POST.
-
-    The query string gives the vhost, and can prefill the queue, exchange and routing key. Responds with 404 if the user
-    can't see the vhost.
-    """
+    """The query string gives the vhost (404 if hidden), and can prefill the queue, exchange and routing key."""
     broker, vhost = get_broker_and_vhost(request, broker_id)
     initial = {**request.GET.dict(), "persistent": True}
     if request.method == "GET":

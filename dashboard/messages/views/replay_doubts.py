@@ -67,10 +67,7 @@ def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpRespo
 
 @require_POST
 def resend_or_delete_unconfirmed_messages(request: HttpRequest, replay_id: int) -> HttpResponse:
-    """Resend or delete the selected messages of a replay, for which the broker never confirmed delivery.
-
-    The user deletes Warren's copies if the messages turn out to have arrived.
-    """
+    """The user deletes Warren's copies if the messages turn out to have arrived."""
     replay = get_replay_or_404(get_request_rights(request), replay_id)
     again = request.POST.get("do") == "again"
     lines = _get_selected_message_keys(request, replay)

@@ -39,10 +39,7 @@ _LEDGER_ROWS: Final = 100
 @sensitive_variables()
 @require_http_methods(["GET", "POST"])
 def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Ask the user for a reason, then show a message with its masked values revealed.
-
-    The message can be in the archive, in a stored scan or still in its queue.
-    """
+    """Ask for a reason, then show an unmasked message from the archive, a stored scan or its queue."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhost, queue, digest = (remove_nul_characters(request.GET.get(name, "")) for name in ("vhost", "name", "digest"))

@@ -104,10 +104,9 @@ def redirect_to_collected(request: HttpRequest, broker_id: int) -> HttpResponse 
 
 @retry_if_rescanned
 def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> HttpResponse:
-    """Show a dead-letter queue's messages, grouped by how they failed.
+    """Show a queue's failure groups, or offer to scan it.
 
-    If the queue has not been scanned yet, offer to scan it. A collected queue shows its archive, unless `archived=0`
-    asks for what is left in RabbitMQ.
+    A collected queue shows its archive, unless `archived=0` asks for what is left in RabbitMQ.
     """
     rights = get_request_rights(request)
     can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost, queue.name)

@@ -24,10 +24,7 @@ _TITLES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class PublishResult:
-    """The result that is shown after a user publishes a message.
-
-    `tone` determines the icon. `to` is the name of the queue or exchange that the message was published to.
-    """
+    """`tone` determines the icon. `to` is the queue or exchange that the message was published to."""
 
     tone: str
     title: str
@@ -37,7 +34,6 @@ class PublishResult:
 
 
 def describe_receiving_consumers(rights: Rights, broker_id: int, vhost: str, queue: str, now_ms: int) -> str:
-    """Describe which consumers would receive a message published to a queue."""
     target = find_queue(rights, broker_id, vhost, queue, now_ms)
     if target is None or target.gone_ms is not None:
         return "No queue with this name was found."
@@ -60,10 +56,7 @@ def find_destination_queues(
 
 
 def describe_delivery_to_consumers(queue_type: str, count: float) -> str:
-    """Return a sentence that says whether one, all or none of a queue's consumers will get a message.
-
-    `count` is the number of consumers, or NaN if unknown.
-    """
+    """`count` is the number of consumers, or NaN if unknown."""
     if math.isnan(count):
         return "The queue's consumer count is unknown."
     if count == 0:

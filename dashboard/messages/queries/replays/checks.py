@@ -32,10 +32,7 @@ _METRICS: Final = ("consumers", "ready", "ack_rate", "growth")
 
 @dataclass(frozen=True, slots=True)
 class PreReplayCheck:
-    """The result of one safety check before a replay.
-
-    Its message has three parts, so that a name in the middle can be shown in bold: `text`, `name` and `rest`.
-    """
+    """The message has three parts, so that a name in the middle can be shown in bold: `text`, `name` and `rest`."""
 
     tone: Literal["ok", "warning", "notice", "unknown"]
     text: str
@@ -68,10 +65,9 @@ def run_replay_checks(
     *,
     is_partial: bool = False,
 ) -> list[PreReplayCheck]:
-    """Run the safety checks that are shown before dead letters are replayed.
+    """`sources` maps each original queue to the number of messages that would be sent back to it.
 
-    `sources` maps each original queue to the number of messages that would be sent back to it. `is_partial` is true if
-    only part of the dead-letter queue was scanned. Pass `routes` if `sources` comes from the headers alone.
+    Set `is_partial` if only part of the queue was scanned. Pass `routes` if `sources` comes from the headers alone.
     """
     metrics = _read_target_queue_metrics(rights, broker, vhost, [queue, *_rank_queues(sources)[:_NAMED]], now_ms)
     growth = metrics[queue].growth
@@ -142,11 +138,7 @@ def _check_target_queues(counts: Mapping[str, int], metrics: Mapping[str, QueueM
 
 
 def check_for_duplicate_deliveries(targets: Mapping[str, int], count: int) -> list[PreReplayCheck]:
-    """Return a warning if a replay would deliver some messages to more than one queue.
-
-    `count` is the number of messages to replay. `targets` maps each queue to the number of messages that it would
-    receive.
-    """
+    """`targets` has the number of messages that each queue would receive, and `count` is the number to replay."""
     if sum(targets.values()) <= count:
         return []
     text = "The replay reaches several queues, so some may get duplicates. To avoid this, replay to a single queue."
@@ -156,10 +148,7 @@ def check_for_duplicate_deliveries(targets: Mapping[str, int], count: int) -> li
 def check_whether_failures_stopped(
     last_failure_s: int | None, scanned_ms: int, now_ms: int, growth: float, *, is_partial: bool = False
 ) -> PreReplayCheck:
-    """Check whether messages have stopped arriving in the dead-letter queue.
-
-    `growth` is the queue's growth in messages per minute.
-    """
+    """`growth` is the dead-letter queue's growth in messages per minute."""
     if growth >= 1:
         return PreReplayCheck("warning", f"The dead-letter queue is growing by {formats.format_count(growth)}/min.")
     if last_failure_s is None:
@@ -177,10 +166,7 @@ def check_whether_failures_stopped(
 
 
 def check_target_queue(name: str, count: int, target: QueueMetrics, *, is_only: bool) -> list[PreReplayCheck]:
-    """Check whether a replay's target queue has consumers, and how long its backlog is.
-
-    `count` is the number of messages that the queue would receive.
-    """
+    """Check the consumers and the backlog of a queue that would receive `count` messages."""
     opening = (
         "Messages go to " if is_only else f"{format_quantity(count, 'message')} {'goes' if count == 1 else 'go'} to "
     )

@@ -59,10 +59,7 @@ _REASONS_TO_RESEND: Final = {
 
 @dataclass(frozen=True, slots=True)
 class UnconfirmedMessageGroup:
-    """A group of replayed messages whose delivery is uncertain for the same reason.
-
-    `lines` holds the position of each message in the replay's message log.
-    """
+    """Messages that are in doubt for the same reason. `lines` has their positions in the replay's ledger."""
 
     cause: Cause
     search: TargetSearchResult
@@ -77,21 +74,15 @@ class UnconfirmedMessageGroup:
 
     @property
     def cause_description(self) -> str:
-        """A description of the interruption that made delivery uncertain."""
         return _CAUSES[self.cause]
 
     @property
     def delivery_check_description(self) -> str:
-        """A description of how Warren checked whether the messages were delivered."""
         return _COMPARISONS.get(self.cause) or _SEARCHES[self.search]
 
 
 def group_unconfirmed_messages(replay: Replay) -> list[UnconfirmedMessageGroup]:
-    """Group the replayed messages whose delivery is uncertain, largest group first.
-
-    The messages in a group share the same cause of uncertainty, and had the same result when Warren searched for them
-    in the target queue.
-    """
+    """Group the messages in doubt by cause and by the result of searching the target queue, largest group first."""
     records = doubt_log.read_unconfirmed_batch_records(replay.job.progress)
     lines: defaultdict[tuple[Cause, TargetSearchResult], list[tuple[int, int]]] = defaultdict(list)
     doubts = list(ledger.iter_logged_messages(replay.job.pk, {MessageOutcome.DOUBT}))

@@ -24,11 +24,7 @@ _UNROUTABLE_KEY = re.compile(r"\A(No queue .*?\bkey ).*", re.DOTALL)
 
 
 class Way(msgspec.Struct, frozen=True):
-    """A route that replayed messages would take: an exchange and the queues that it delivers to.
-
-    `count` is the number of messages on this route. `keys` holds their first few routing keys, and `more_keys` counts
-    the remaining keys.
-    """
+    """The route of `count` messages. `keys` has their first few routing keys, and `more_keys` counts the others."""
 
     exchange: str
     keys: tuple[str, ...]
@@ -57,11 +53,7 @@ class Amount(msgspec.Struct, frozen=True):
 
 
 class DryRunSummary(msgspec.Struct, frozen=True):
-    """The summary of a replay's dry run.
-
-    `go` counts the messages that would be sent, and `stay` counts those that would be skipped. `ways` lists the main
-    routes.
-    """
+    """`go` counts the messages that would be sent, and `stay` the skipped ones. `ways` lists the main routes."""
 
     at_ms: int
     total: int
@@ -84,17 +76,14 @@ class DryRunSummary(msgspec.Struct, frozen=True):
 
     @property
     def unacked_messages_note(self) -> str:
-        """A note about unacked messages held by consumers, or "" if there are none."""
         return describe_unacked_messages(self.held_by_consumers)
 
     @property
     def has_read_all_messages(self) -> bool:
-        """Whether the dry run read every message in the queue."""
         return 0 < self.examined >= self.total or self.total == 0
 
     @property
     def removed_headers_text(self) -> str:
-        """A short list of the headers that the replay removes."""
         named, more = self.left_off[:_HEADERS_NAMED], len(self.left_off) - _HEADERS_NAMED
         if more <= 0:
             return ", ".join(named)
@@ -120,10 +109,7 @@ class DryRunSummary(msgspec.Struct, frozen=True):
         )
 
     def with_masked_routing_keys(self, reader: ContentReader) -> DryRunSummary:
-        """Return a copy in which personal data in routing keys is masked.
-
-        This includes routing keys that appear in the explanations for skipped messages.
-        """
+        """Also mask the routing keys in the explanations for skipped messages."""
         ways, stays, mask = self.ways, self.stays, reader.mask_text
         if reader.has_field_rule_newer_than(self.last_name_rule):
             ways = tuple(

@@ -34,10 +34,7 @@ _entries = msgspec.msgpack.Decoder(list[Entry])
 
 @dataclass(frozen=True, slots=True)
 class LedgerMessage:
-    """The log entry for one replayed message.
-
-    `written_ms` is when the entry was created, and `settled_ms` is when the message's outcome was recorded.
-    """
+    """A ledger entry, which was created at `written_ms` and got its outcome at `settled_ms`."""
 
     line: str
     outcome: MessageOutcome
@@ -75,10 +72,7 @@ class LedgerMessage:
         )
 
     def without_target_details(self) -> LedgerMessage:
-        """Return a copy without the exchange, routing key and note.
-
-        This is for users who may not see where the message was sent.
-        """
+        """Return a copy for users who may not see where the message was sent."""
         return replace(self, exchange="", routing_key="", note="")
 
     @property
@@ -87,7 +81,6 @@ class LedgerMessage:
 
     @property
     def name(self) -> str:
-        """A short label for the message: its abbreviated ID, or the start of its content hash if it has no ID."""
         if not self.message_id:
             return self.digest[:8]
         return self.message_id if len(self.message_id) <= 13 else f"{self.message_id[:6]}…{self.message_id[-4:]}"
@@ -110,10 +103,7 @@ def read_ledger_messages(
     count: int | None = None,
     newest_first: bool = False,
 ) -> Iterator[LedgerMessage]:
-    """Yield up to `count` entries from a replay's message log, starting at index `start`.
-
-    If the user may not see where the messages were sent, that information is removed.
-    """
+    """Yield up to `count` entries from index `start`, without the details that the user may not see."""
     job_id = replay.job.pk
     chosen = bytes(outcomes)
     order = "-number" if newest_first else "number"

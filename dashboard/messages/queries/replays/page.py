@@ -53,8 +53,6 @@ _WORKER_MS = 7000
 
 @dataclass(frozen=True, slots=True)
 class LedgerRow:
-    """An entry in a replay's message log, prepared for display."""
-
     message: LedgerMessage
     at: dt.datetime | None
     word: str
@@ -179,17 +177,14 @@ class ReplayPage:
 
     @property
     def matching_entry_count(self) -> int:
-        """The number of entries in the replay's message log that match the current filter."""
         return self.unconfirmed_count if self.open else self.total_entry_count
 
     @property
     def total_entry_count(self) -> int:
-        """The total number of entries in the replay's message log."""
         return self.progress.outcomes.total()
 
     @property
     def unconfirmed_count(self) -> int:
-        """The number of messages that were not confirmed."""
         return sum(self.progress.outcomes[outcome] for outcome in NOT_CONFIRMED)
 
     @property
@@ -203,10 +198,7 @@ class ReplayPage:
 
     @property
     def failure_group_url(self) -> str:
-        """The URL of the dead-letter group that is being replayed.
-
-        It is empty unless the replay covers exactly one group.
-        """
+        """Empty unless the replay covers exactly one failure group."""
         replay, scanned = self.replay, self.replay.spec.select.from_scan
         keys = scanned.groups if scanned else ()
         if replay.job.broker is None or len(keys) != 1 or not replay.may_peek:
@@ -229,7 +221,6 @@ class ReplayPage:
 
     @property
     def target_messages_url(self) -> str:
-        """The URL of the target queue's messages, or "" if the replay doesn't have exactly one target queue."""
         return "" if self._single_target_queue is None else build_dead_letters_url(*self._single_target_queue)
 
     @property
@@ -242,13 +233,11 @@ class ReplayPage:
 
     @property
     def rate_limit_form_value(self) -> str:
-        """The rate limit as a form field value, or "" if there is no limit."""
         rate = self.replay.spec.rate
         return "" if rate is None else f"{rate:.10g}"
 
     @property
     def is_rate_read_only(self) -> bool:
-        """Whether the job's current state prevents changing the rate limit."""
         return self.replay.job.state not in {JobState.PAUSED, JobState.WAITING}
 
     @property
@@ -257,17 +246,14 @@ class ReplayPage:
 
     @property
     def next_page_number(self) -> int | None:
-        """The number of the next page of the message log, or None on the last page."""
         return self.number + 1 if self.number * PAGE_SIZE < self.matching_entry_count else None
 
     @property
     def live_update_params(self) -> dict[str, Any]:
-        """The parameters of the page's live subscription."""
         job = self.replay.job
         return {"replay": job.pk, "broker": job.broker_id, "open": self.open, "page": self.number}
 
     def build_live_view(self) -> View:
-        """Return the data for live updates of the page."""
         job = self.replay.job
         notices = self.replay.stall_reason, self.no_worker, self.replay.status_message
         result = self.result.outcome, self.result.detail, self.watch_status, self.undo.count if self.undo else 0
@@ -336,10 +322,7 @@ def _is_waiting_for_worker(replay: Replay, now_ms: int) -> bool:
 
 
 def _summarize_ledger(job_id: int) -> tuple[Counter[MessageOutcome], list[tuple[int, int, int]]]:
-    """Return a replay's message counts by outcome, and a list of the batches that it sent.
-
-    Each batch is a tuple of the time it was logged, the time it was confirmed, and the number of messages sent.
-    """
+    """Return the message counts by outcome, and (time logged, time confirmed, messages sent) for each sent batch."""
     outcomes: Counter[int] = Counter()
     arrived = []
     batches = LedgerBatch.objects.filter(job_id=job_id).order_by("number")

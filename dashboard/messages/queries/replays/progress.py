@@ -49,7 +49,6 @@ class ReplayProgress:
 
     @property
     def undelivered_count(self) -> int:
-        """The number of messages that were unroutable or rejected by the broker."""
         return self.outcomes[MessageOutcome.UNROUTABLE] + self.outcomes[MessageOutcome.REFUSED]
 
     @property
@@ -64,11 +63,7 @@ class ReplayProgress:
 
     @property
     def remaining_count(self) -> int | None:
-        """The number of messages left to process, or None if unknown.
-
-        This is always 0 for a finished replay, even one that processed fewer messages than expected because some
-        expired or were consumed by other clients.
-        """
+        """None if unknown. Always 0 for a finished replay, even if some messages expired or were consumed first."""
         if self.state == JobState.DONE:
             return 0
         return None if self.expected is None else max(0, self.expected - self.processed_count)
@@ -139,10 +134,7 @@ def estimate_batch_time_spans(batches: Sequence[tuple[int, int, int]], limit: fl
 
 
 def compute_current_rate(sent: Sequence[SendInterval], now_ms: int) -> float:
-    """Return a replay's current rate in confirmed messages per second.
-
-    Only recent batches count. If the replay was paused, batches from before the pause are ignored.
-    """
+    """Return the confirmed messages per second. Only recent batches count, and none from before a pause."""
     if not sent:
         return 0.0
     end_ms = begin_ms = sent[-1].end_ms
@@ -156,10 +148,7 @@ def compute_current_rate(sent: Sequence[SendInterval], now_ms: int) -> float:
 
 
 def compute_rate_series(sent: Sequence[SendInterval], start_ms: int, end_ms: int, *, ended: bool) -> list[float]:
-    """Return a replay's send rate over time, in messages per second, with one value per time step.
-
-    If the replay is still running, the last time step is incomplete and is left out.
-    """
+    """Return the messages per second in each time step. A running replay's last step is incomplete, and left out."""
     step_ms = max(1000, -(-(end_ms - start_ms) // STEPS))
     steps = (end_ms - start_ms) / step_ms
     counted = [0.0] * max(1, math.ceil(steps) if ended else int(steps))

@@ -10,10 +10,7 @@ from dashboard.messages.queries.replays.words import describe_remaining_messages
 
 
 def get_expected_message_count(replay: Replay, dry_run: DryRunSummary | None) -> int | None:
-    """Return how many messages the replay will process, or None if unknown.
-
-    If the replay selects messages with a filter, the number is known only after a dry run has read the whole queue.
-    """
+    """Return None if unknown. With a filter, the number is known only after a dry run has read the whole queue."""
     if count := replay.spec.selected_count:
         return count
     if replay.spec.select.selects_all:

@@ -12,10 +12,7 @@ _FIGURE = ChartDefinition("rate", "Rate", "messages/s", Axis.FLOW, (Trace("sent"
 def build_rate_chart(
     values: Sequence[float], start_ms: int, end_ms: int, limit: float | None
 ) -> StandaloneChart | None:
-    """Build a chart from message rates sampled at regular intervals, given oldest first.
-
-    Return None if there are fewer than two values.
-    """
+    """`values` are rates at regular intervals, oldest first. Return None if there are fewer than two."""
     if len(values) < 2:
         return None
     times = [start_ms + (end_ms - start_ms) * index // (len(values) - 1) for index in range(len(values))]

@@ -22,10 +22,7 @@ _FILTERS = {Show.LIVE: Q(state__in=LIVE), Show.FAILED: Q(state=JobState.FAILED) 
 
 @dataclass(frozen=True, slots=True)
 class ReplayRow:
-    """A row in the replay list.
-
-    `needs` lists the row's warnings, such as "3 not delivered", as (icon, label) pairs.
-    """
+    """`needs` lists the row's warnings, such as "3 not delivered", as (icon, label) pairs."""
 
     replay: Replay
     needs: tuple[tuple[str, str], ...]
@@ -51,10 +48,7 @@ class ReplayRow:
 
 @dataclass(frozen=True, slots=True)
 class ReplayList:
-    """The data for the replay list page.
-
-    `some` is true if the user can see at least one replay, even if the `show` filter hides it.
-    """
+    """`some` is true if the user can see at least one replay, even if the `show` filter hides it."""
 
     show: Show
     rows: tuple[ReplayRow, ...]
@@ -67,22 +61,18 @@ class ReplayList:
 
     @property
     def previous_page_number(self) -> int:
-        """The number of the previous page."""
         return self.number - 1
 
     @property
     def live_update_params(self) -> dict[str, str | int]:
-        """The parameters with which the page subscribes to live updates."""
         scope = {name: value for name, value in (("broker", self.broker_id), ("vhost", self.vhost)) if value}
         return {"show": self.show.value, "page": self.number, **scope}
 
     @property
     def next_page_number(self) -> int | None:
-        """The number of the next page, or None on the last page."""
         return self.number + 1 if self.has_more else None
 
     def build_live_view(self) -> View:
-        """Return the data for live updates of the page."""
         shape = hash_static_content(self.has_more, [(row.key, row.replay.job.state, row.needs) for row in self.rows])
         return View(cells=self.cells, shape=shape)
 

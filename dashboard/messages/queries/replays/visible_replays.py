@@ -60,10 +60,7 @@ class Replay:
 
     @property
     def target_queues(self) -> tuple[str, ...]:
-        """The names of the destination queues.
-
-        Empty if the replay doesn't target a specific queue and had no dry run.
-        """
+        """Empty if the replay doesn't target a specific queue and had no dry run."""
         target = self.spec.target
         if target and target.kind == "queue":
             return (target.queue,)
@@ -143,10 +140,7 @@ def list_visible_replay_ids(
     vhost: str = "",
     limit: int | None = None,
 ) -> list[int]:
-    """Return the IDs of the replays that a user can see, newest first.
-
-    Pass `broker_id` or `vhost` to include only the replays that read from that broker or vhost.
-    """
+    """Return the IDs, newest first. `broker_id` and `vhost` filter by the replay's source."""
     jobs = Job.objects.filter(which or Q(), kind=REPLAY)
     if states:
         jobs = jobs.filter(state__in=list(states))

@@ -96,10 +96,7 @@ def _name_source(replay: Replay) -> str:
 
 
 def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str:
-    """Describe how many messages a replay left in its source queue.
-
-    For an unfinished replay, describe how many messages would be left if it were canceled now.
-    """
+    """Describe how many messages a replay left in its source queue, or would leave if it were canceled now."""
     place = _name_source(replay)
     stays = progress.uncertain_delivery_count + progress.undelivered_count + progress.skipped_count
     if replay.job.is_live:
