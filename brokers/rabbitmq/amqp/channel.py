@@ -144,8 +144,8 @@ class Channel:
     def delete_unused_exchange(self, exchange: bytes) -> None:
         self.call(f.EXCHANGE_DELETE, b"\x00\x00" + f.encode_shortstr(exchange) + b"\x01", f.EXCHANGE_DELETE_OK)
 
-    def unbind_exchange(self, destination: bytes, source: bytes, key: bytes, arguments: Table = ()) -> None:
-        self.call(f.EXCHANGE_UNBIND, _encode_binding(destination, source, key, arguments), f.EXCHANGE_UNBIND_OK)
+    def unbind_exchange(self, destination: bytes, source: bytes, key: bytes) -> None:
+        self.call(f.EXCHANGE_UNBIND, _encode_binding(destination, source, key), f.EXCHANGE_UNBIND_OK)
 
     def declare_queue(self, queue: bytes, arguments: Table = ()) -> None:
         """Declare a durable queue."""
@@ -351,9 +351,9 @@ class Channel:
             self.connection.store_reply(number, payload[4:])
 
 
-def _encode_binding(destination: bytes, source: bytes, key: bytes, arguments: Table) -> bytes:
+def _encode_binding(destination: bytes, source: bytes, key: bytes) -> bytes:
     names = b"".join(map(f.encode_shortstr, (destination, source, key)))
-    return b"\x00\x00" + names + b"\x00" + f.encode_longstr(encode_table(arguments))
+    return b"\x00\x00" + names + b"\x00" + f.encode_longstr(b"")
 
 
 def _parse_delivery(payload: bytes, position: int) -> Delivery:

@@ -21,9 +21,9 @@ _REPLY_CODES: Final = {
 }
 
 
-def build_frame(channel: int, code: int, fields: list[Any], payload: bytes = b"", *, kind: int = 0) -> bytes:
+def build_frame(channel: int, code: int, fields: list[Any], *, kind: int = 0) -> bytes:
     body = codec.encode(Described(code, fields))
-    return b"".join((FRAME.pack(FRAME.size + len(body) + len(payload), 2, kind, channel), body, payload))
+    return FRAME.pack(FRAME.size + len(body), 2, kind, channel) + body
 
 
 def decode_fields(fields: list[bytes]) -> list[Any]:

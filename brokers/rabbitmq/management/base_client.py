@@ -96,9 +96,7 @@ class BaseManagement:
             answer = self._fetch_and_record_request_stats(url, limits, packed=packed)
         return answer
 
-    def _fetch_and_record_request_stats(
-        self, url: str, limits: Limits | None, *, packed: bool = True
-    ) -> BrokerResponse:
+    def _fetch_and_record_request_stats(self, url: str, limits: Limits | None, *, packed: bool) -> BrokerResponse:
         answer = self.client.get(url, limits=limits, packed=packed)
         if self._measured is not None:
             path = url.removeprefix(self.endpoint.management_url)

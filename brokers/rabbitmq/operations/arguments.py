@@ -38,7 +38,6 @@ class Argument:
     types: tuple[str, ...] = (CLASSIC, QUORUM)
     choices: tuple[str, ...] = ()
     text: bool = False
-    since: tuple[int, int] = (3, 10)
     classic_since: tuple[int, int] = (3, 10)
 
     @property

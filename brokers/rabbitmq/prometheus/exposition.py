@@ -27,11 +27,7 @@ _MARKS = (b'",exchange="', b'",queue="')
 _ODD_STARTS = (b"\n ", b"\n\t", b"\n\r", b"\n{", b"\n\x0b", b"\n\x0c")
 
 
-class ExpositionError(ValueError):
-    """The text is not in the Prometheus text format."""
-
-
-class TruncatedExpositionError(ExpositionError):
+class TruncatedExpositionError(ValueError):
     """A Prometheus response was cut off in the middle of a line, so its samples can't be trusted."""
 
 

@@ -116,9 +116,8 @@ class Router:
     def _has_header_bindings(self) -> bool:
         return any(bound.type == "headers" and bound.everything for bound in self._bound.values())
 
-    def get_binding_keys_by_queue(self, budget: StepBudget | None = None) -> dict[str, list[Key]]:
+    def get_binding_keys_by_queue(self, budget: StepBudget) -> dict[str, list[Key]]:
         """Return the routing keys and key patterns that each queue's bindings accept."""
-        budget = budget or StepBudget()
         by_queue: dict[str, list[Key]] = {}
         for exchange in self.exchanges:
             bound = self._bound[exchange]

@@ -12,7 +12,7 @@ import requests
 from prometheus_client.parser import text_string_to_metric_families
 
 from brokers.rabbitmq.prometheus import exposition
-from brokers.rabbitmq.prometheus.exposition import ExpositionError, TruncatedExpositionError
+from brokers.rabbitmq.prometheus.exposition import TruncatedExpositionError
 from tests.support.cases import all_cases
 from tests.support.examples import scale_examples
 from tests.support.rabbitmq.brokers import TestBroker
@@ -75,6 +75,10 @@ bodies = st.lists(st.one_of(sample_lines(), sample_lines(), other_lines), max_si
 )
 
 
+class ExpositionError(ValueError):
+    """The reference parser refuses the text."""
+
+
 def parse_reference(body: bytes) -> Iterator[tuple[str, dict[str, str], float]]:
     """Yield (name, labels, value) of every sample, by prometheus_client. Raises ExpositionError on what it refuses.
 
@@ -126,7 +130,7 @@ def same(one: list[Sample], other: list[Sample]) -> bool:
 def test_parser_matches_the_reference_parser(body: bytes) -> None:
     try:
         expected = list_reference_samples(body)
-    except ExpositionError:
+    except ExpositionError, TruncatedExpositionError:
         hypothesis.reject()
     assert same(list_fast_samples(body), expected)
 
