@@ -153,15 +153,7 @@ class Channel:
         self.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
 
     def bind_queue(self, queue: bytes, exchange: bytes, key: bytes) -> None:
-        request = (
-            b"\x00\x00"
-            + f.encode_shortstr(queue)
-            + f.encode_shortstr(exchange)
-            + f.encode_shortstr(key)
-            + b"\x00"
-            + f.encode_longstr(b"")
-        )
-        self.call(f.QUEUE_BIND, request, f.QUEUE_BIND_OK)
+        self.call(f.QUEUE_BIND, _encode_binding(queue, exchange, key), f.QUEUE_BIND_OK)
 
     def unbind_queue(self, queue: bytes, exchange: bytes, key: bytes) -> None:
         names = b"".join(map(f.encode_shortstr, (queue, exchange, key)))

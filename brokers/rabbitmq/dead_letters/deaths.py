@@ -160,9 +160,7 @@ def _get_origin_of_moved_message(headers: Table | None) -> Origin | None:
 
 def _get_first_death_queue_and_reason(headers: Table | None) -> tuple[str, str]:
     """Return the queue and reason of the first dead-lettering, or empty strings if unknown."""
-    return _parse_short_string_as_text(find_field(headers, b"x-first-death-queue")), _parse_short_string_as_text(
-        find_field(headers, b"x-first-death-reason")
-    )
+    return _get_short_text(headers, b"x-first-death-queue"), _get_short_text(headers, b"x-first-death-reason")
 
 
 def _iter_death_entries(headers: Table | None) -> Iterator[Death]:
@@ -174,14 +172,12 @@ def _iter_death_entries(headers: Table | None) -> Iterator[Death]:
         if member.tag != "F":
             continue
         entry: Table = member.value
-        queue, reason = (
-            _parse_short_string_as_text(find_field(entry, b"queue")),
-            _parse_short_string_as_text(find_field(entry, b"reason")),
-        )
+        queue = _get_short_text(entry, b"queue")
+        reason = _get_short_text(entry, b"reason")
         if not queue:
             continue
         count, time = find_field(entry, b"count"), find_field(entry, b"time") or find_field(entry, b"first-time")
-        expiration = _parse_short_string_as_text(find_field(entry, b"original-expiration"))
+        expiration = _get_short_text(entry, b"original-expiration")
         yield Death(
             queue,
             reason,
@@ -211,5 +207,5 @@ def _parse_short_string_as_bytes(field: Field | None) -> bytes:
     return bytes(field.value) if field is not None and field.tag == "S" and len(field.value) < 256 else b""
 
 
-def _parse_short_string_as_text(field: Field | None) -> str:
-    return _parse_short_string_as_bytes(field).decode(errors="replace")
+def _get_short_text(table: Table | None, name: bytes) -> str:
+    return _parse_short_string_as_bytes(find_field(table, name)).decode(errors="replace")

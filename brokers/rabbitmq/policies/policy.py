@@ -281,10 +281,8 @@ def _choose_argument_or_policy_value(own: Setting, by_policy: Setting | None, ki
     if by_policy is None:
         return own
     if _does_policy_override_argument(own.name, own.value, by_policy.value, kind, version):
-        return Setting(
-            own.name, by_policy.value, by_policy.source, (Candidate(own.value, own.source), *by_policy.hides)
-        )
-    return Setting(own.name, own.value, own.source, (Candidate(by_policy.value, by_policy.source), *by_policy.hides))
+        return replace(by_policy, hides=(Candidate(own.value, own.source), *by_policy.hides))
+    return replace(own, hides=(Candidate(by_policy.value, by_policy.source), *by_policy.hides))
 
 
 def _does_policy_override_argument(name: str, own: Any, by_policy: Any, kind: str, version: str) -> bool:
