@@ -7,6 +7,7 @@ nothing on the broker and has an overall timeout.
 import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import replace
 
 from urllib3.exceptions import ConnectTimeoutError
@@ -53,11 +54,8 @@ __all__ = ["TOTAL_S", "CheckStatus", "ConnectionCheck", "run_connection_test"]
 
 def run_connection_test(endpoint: Endpoint, *, total_s: float = TOTAL_S) -> Iterator[ConnectionCheck]:
     """Run the connection test and yield the result of each check. The test takes at most about `total_s` seconds."""
-    run = _ConnectionTest(endpoint, total_s)
-    try:
+    with closing(_ConnectionTest(endpoint, total_s)) as run:
         yield from run.run_checks()
-    finally:
-        run.close()
 
 
 class _ConnectionTest:

@@ -11,7 +11,6 @@ from brokers.rabbitmq.http.wrong_port import (
     build_tls_expected_error,
     diagnose_wrong_protocol,
 )
-from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.prometheus.client import Prometheus
 
 # The AMQP 0-9-1 protocol header, terminated like an HTTP request. AMQP, HTTP and TLS each respond to it differently.
@@ -70,11 +69,9 @@ def _fetch_first_bytes(endpoint: Endpoint, addresses: list[Address], timeout: fl
 
 def _detect_prometheus_listener(endpoint: Endpoint, timeout: float, *, secure: bool) -> BrokerError | None:
     address = f"{'https' if secure else 'http'}://{endpoint.address}/metrics"
-    client = Client(endpoint, Limits(connect=timeout, read=timeout, total=timeout))
-    try:
-        identity: Identity = Prometheus(client, address).fetch_identity()
-    except BrokerError:
-        return None
-    finally:
-        client.close()
+    with Client(endpoint, Limits(connect=timeout, read=timeout, total=timeout)) as client:
+        try:
+            identity = Prometheus(client, address).fetch_identity()
+        except BrokerError:
+            return None
     return build_prometheus_port_error(endpoint.address, identity.node) if identity.node else None

@@ -49,11 +49,8 @@ class FieldKind(StrEnum):
     URIS = "uris"
 
 
-class _Required:
-    """A sentinel for a field that has no default."""
-
-
-REQUIRED: Final = _Required()
+# The default of a field that has none.
+REQUIRED: Final = object()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

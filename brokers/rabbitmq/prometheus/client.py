@@ -8,7 +8,7 @@ import math
 import secrets
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import KW_ONLY, dataclass, replace
 from http import HTTPStatus
 from urllib.parse import urlencode, urlsplit
 
@@ -34,6 +34,7 @@ ENTER_OWN_URL = (
 )
 
 
+@dataclass(eq=False, repr=False)
 class Prometheus:
     """A client for one node's Prometheus endpoint. Every method can raise BrokerError.
 
@@ -45,26 +46,18 @@ class Prometheus:
     - `bodies` caches previous responses to speed up parsing. Pass the same object for every poll.
     """
 
-    def __init__(
-        self,
-        client: Client,
-        address: str,
-        *,
-        node: str = "",
-        home: Identity = NOBODY,
-        limits: Limits | None = None,
-        measured: Callable[[RequestStats], None] | None = None,
-        packed: bool = True,
-        bodies: ParsersByUrl | None = None,
-    ) -> None:
-        self._packed = packed
-        self._bodies = bodies
-        self.url = build_metrics_url(address)
-        self.node = node
-        self._home = home
-        self._client = client
-        self._limits = limits
-        self._measured = measured
+    client: Client
+    address: str
+    _: KW_ONLY
+    node: str = ""
+    home: Identity = NOBODY
+    limits: Limits | None = None
+    measured: Callable[[RequestStats], None] | None = None
+    packed: bool = True
+    bodies: ParsersByUrl | None = None
+
+    def __post_init__(self) -> None:
+        self.url = build_metrics_url(self.address)
 
     def __repr__(self) -> str:
         return f"Prometheus({self.url!r}, node={self.node!r})"
@@ -97,12 +90,12 @@ class Prometheus:
         url = f"{self.url}{path}{'?' if query else ''}{query}"
         # RabbitMQ ignores the parameter, which bypasses a caching proxy.
         nonce = f"&nonce={secrets.token_hex(8)}" if uncached else ""
-        answer = self._client.get(url + nonce, accept="text/plain", limits=self._limits, packed=self._packed)
-        if self._measured is not None:
+        answer = self.client.get(url + nonce, accept="text/plain", limits=self.limits, packed=self.packed)
+        if self.measured is not None:
             what = url.removeprefix(self.url.removesuffix("/metrics"))
-            self._measured(RequestStats(what, answer.seconds, answer.body_size, answer.wire_bytes))
-        read = self._bodies.get_parser(url).parse_samples if self._bodies is not None else exposition.parse_samples
-        metrics = _parse_response(answer, {*names, _IDENTITY}, self._client, read)
+            self.measured(RequestStats(what, answer.seconds, answer.body_size, answer.wire_bytes))
+        read = self.bodies.get_parser(url).parse_samples if self.bodies is not None else exposition.parse_samples
+        metrics = _parse_response(answer, {*names, _IDENTITY}, self.client, read)
         identity = _parse_identity(answer, metrics.pop(_IDENTITY, None))
         if self.node and identity.node != self.node:
             raise ResponseError(
@@ -112,7 +105,7 @@ class Prometheus:
                 "Enter each node's own Prometheus URL, not a load balancer's.",
                 status=answer.status,
             )
-        if not can_be_same_cluster(self._home, identity):
+        if not can_be_same_cluster(self.home, identity):
             raise build_other_broker_error(url, identity)
         return identity, metrics
 

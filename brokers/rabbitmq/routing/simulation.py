@@ -57,15 +57,21 @@ class Hop:
     alternate: bool = False
 
 
-@dataclass(slots=True)
+@dataclass
 class _ExchangeBindings:
     """The bindings of one exchange, indexed by routing key and by topic pattern."""
 
     type: str
     by_key: dict[str, list[Destination]] = field(default_factory=dict)
-    topics: TopicIndex[Destination] = field(default_factory=TopicIndex)
     everything: list[Destination] = field(default_factory=list)
-    patterned: bool = False
+
+    @cached_property
+    def topics(self) -> TopicIndex[Destination]:
+        index: TopicIndex[Destination] = TopicIndex()
+        for key, places in self.by_key.items():
+            for place in places:
+                index.add(key, place, literal=self.type == "direct")
+        return index
 
 
 class Router:
@@ -253,18 +259,9 @@ class Router:
                         if is_topic
                         else build_literal_routing_key(pattern),
                     )
-                    for pattern, place in self._get_topic_index(bound).find_matches(key, budget)
+                    for pattern, place in bound.topics.find_matches(key, budget)
                 ]
         return matches
-
-    def _get_topic_index(self, bound: _ExchangeBindings) -> TopicIndex[Destination]:
-        """Return an exchange's bindings indexed for wildcard matching. The index is built on first use."""
-        if not bound.patterned:
-            for key, places in bound.by_key.items():
-                for place in places:
-                    bound.topics.add(key, place, literal=bound.type == "direct")
-            bound.patterned = True
-        return bound.topics
 
     def _add_binding(self, binding: Binding) -> None:
         if binding.source == DEFAULT_EXCHANGE:
