@@ -244,13 +244,10 @@ class Connection(FrameTransport):
 
 
 def _build_client_properties(name: str, nonce: str) -> Table:
-    def make_string_field(value: str) -> Field:
-        return Field("S", value.encode())
-
     return (
-        (b"product", make_string_field("Warren")),
-        (b"connection_name", make_string_field(name)),
-        (NONCE_PROPERTY.encode(), make_string_field(nonce)),
+        (b"product", Field("S", b"Warren")),
+        (b"connection_name", Field("S", name.encode())),
+        (NONCE_PROPERTY.encode(), Field("S", nonce.encode())),
         (b"capabilities", Field("F", tuple((ability.encode(), Field("t", True)) for ability in _ABILITIES))),
     )
 

@@ -34,10 +34,6 @@ class Certificate:
     ends: datetime
     fingerprint: str
 
-    def count_days_until_expiry(self, now: datetime) -> int:
-        """Return the whole days until the certificate expires, or a negative number if it has expired."""
-        return (self.ends - now).days
-
     def format_host_names(self) -> str:
         """Return the first few host names as a comma-separated list."""
         if not self.names:

@@ -87,7 +87,7 @@ def report_valid_certificate(handshake: Handshake, now: datetime) -> ConnectionC
     certificate = handshake.certificate
     if certificate is None:
         return ConnectionCheck("TLS", CheckStatus.OK, f"{handshake.protocol}. The certificate is valid.")
-    days = certificate.count_days_until_expiry(now)
+    days = (certificate.ends - now).days
     signer = "itself" if certificate.self_signed else quote_name(certificate.issuer, 80)
     until = f"valid until {certificate.ends:%Y-%m-%d}"
     detail = (

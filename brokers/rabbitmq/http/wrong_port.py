@@ -11,17 +11,14 @@ def diagnose_wrong_protocol(start: bytes, address: str) -> ResponseError | TLSEr
     """Return a wrong-port error if the first bytes of a response are TLS or AMQP instead of HTTP, or else None."""
     if start.startswith(_ALERT):
         return build_tls_expected_error(address)
-    return build_amqp_port_error(address) if start.startswith(_AMQP) else None
+    if start.startswith(_AMQP):
+        return ResponseError(ErrorKind.NOT_RABBITMQ, f"{address} is an AMQP port, not the management API.", _ENTER)
+    return None
 
 
 def build_tls_expected_error(address: str) -> TLSError:
     """Return the error for an http:// URL whose port expects TLS."""
     return TLSError(ErrorKind.TLS_EXPECTED, f"{address} expects TLS.", "Use https:// in the URL.")
-
-
-def build_amqp_port_error(address: str) -> ResponseError:
-    """Return the error for a management URL that points to an AMQP port."""
-    return ResponseError(ErrorKind.NOT_RABBITMQ, f"{address} is an AMQP port, not the management API.", _ENTER)
 
 
 def build_prometheus_port_error(address: str, node: str) -> ResponseError:
