@@ -68,11 +68,9 @@ def find_amqp_address(
             "Enter a management user on the broker's settings page.",
         )
     urls = list(endpoint.amqp_urls) or _get_usable_listener_urls(endpoint, overview(), node)
-    url = (
-        urls[0]
-        if len(urls) == 1
-        else next((candidate for candidate in urls if _is_accepting_connections(candidate)), urls[0])
-    )
+    url = urls[0]
+    if len(urls) > 1:
+        url = next(filter(_is_accepting_connections, urls), url)
     return build_address_from_url(endpoint, url, vhost)
 
 

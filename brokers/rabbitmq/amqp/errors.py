@@ -101,10 +101,8 @@ def parse_permission_error(text: str, where: str, method: tuple[int, ...] = ()) 
     permission = match["permission"] or _NEEDED.get(method, {}).get(match["kind"], "required")
     if match["exchange"] is not None:
         # The routing key is left out, because it is message content that may be masked.
-        needs, resource = (
-            f"the {permission} topic permission for the routing key",
-            f"exchange {quote_name(match['exchange'])}",
-        )
+        needs = f"the {permission} topic permission for the routing key"
+        resource = f"exchange {quote_name(match['exchange'])}"
         return PermissionRefusedError(
             match["user"], needs, resource, match["vhost"], where, status=403, remedy=GRANT_TOPICS
         )
@@ -152,11 +150,9 @@ def build_connection_lost_error(where: str, why: str = "the connection ended") -
 
 def build_tls_disconnect_error(where: str, *, has_certificate: bool) -> TLSError:
     """Return the error for a listener that disconnects after the TLS handshake without giving a reason."""
-    remedy = (
-        "Check that the broker trusts the CA that signed the client certificate."
-        if has_certificate
-        else "The listener may require a client certificate. Enter a certificate and its key in the broker settings."
-    )
+    remedy = "The listener may require a client certificate. Enter a certificate and its key in the broker settings."
+    if has_certificate:
+        remedy = "Check that the broker trusts the CA that signed the client certificate."
     return TLSError(ErrorKind.TLS_CLIENT_CERTIFICATE, f"{where} closed the connection after the TLS handshake.", remedy)
 
 

@@ -161,11 +161,9 @@ class Transport(ABC):
             # With TLS 1.3, a refused client certificate is reported after the handshake.
             self.error = translate_ssl_error(error, self.where)
         if self.error is None:
-            why = (
-                "the broker closed the connection"
-                if error is None
-                else f"the connection was lost ({_describe_socket_error(error)})"
-            )
+            why = "the broker closed the connection"
+            if error is not None:
+                why = f"the connection was lost ({_describe_socket_error(error)})"
             self.error = build_connection_lost_error(self.where, why)
         return self.error
 

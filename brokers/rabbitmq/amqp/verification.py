@@ -172,11 +172,9 @@ class _ConnectionFinder:
             return None
         if self._monitoring.get(["policies", vhost]).status == HTTPStatus.OK:
             return self._monitoring
-        return (
-            self._api_client_for_amqp_user
-            if self._api_client_for_amqp_user.get(["policies", vhost]).status == HTTPStatus.OK
-            else None
-        )
+        if self._api_client_for_amqp_user.get(["policies", vhost]).status == HTTPStatus.OK:
+            return self._api_client_for_amqp_user
+        return None
 
     def fetch_connection_names(self) -> set[str] | None:
         """Return the names of the broker's open connections, or None if they are unavailable.

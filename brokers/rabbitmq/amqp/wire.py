@@ -75,11 +75,10 @@ class FrameTransport(Transport):
                 )
                 return
             if size > (_HEADER_MAX if kind == f.HEADER else self.frame_max) or kind not in _KINDS:
-                self.error = (
-                    build_headers_too_large_error(self.where, size)
-                    if kind == f.HEADER
-                    else build_wrong_protocol_error(self.where)
-                )
+                if kind == f.HEADER:
+                    self.error = build_headers_too_large_error(self.where, size)
+                else:
+                    self.error = build_wrong_protocol_error(self.where)
                 return
             if end >= length:
                 break

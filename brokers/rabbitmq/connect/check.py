@@ -111,11 +111,9 @@ class _ConnectionTest:
         Otherwise, return `error` unchanged.
         """
         left = min(_PROBE_S, (self.ends_at - clock.monotonic()) / 4)
-        return (
-            diagnose_wrong_port_or_scheme(error, self.endpoint, left, self.addresses)
-            if self.addresses and left > 0
-            else error
-        )
+        if self.addresses and left > 0:
+            return diagnose_wrong_port_or_scheme(error, self.endpoint, left, self.addresses)
+        return error
 
     def check_dns(self) -> Iterator[ConnectionCheck]:
         host, left = self.endpoint.host, self.get_remaining_seconds(_STEP_S)
@@ -250,11 +248,9 @@ class _ConnectionTest:
         step = check_available_features(
             replace(granted, is_tenant=self.is_tenant, by_certificate=endpoint.amqp_external)
         )
-        yield (
-            step
-            if needed
-            else replace(step, verdict=CheckStatus.OK if step.verdict is CheckStatus.OK else CheckStatus.IDLE)
-        )
+        if not needed and step.verdict is not CheckStatus.OK:
+            step = replace(step, verdict=CheckStatus.IDLE)
+        yield step
 
     def fetch_user_tags(self, endpoint: Endpoint) -> frozenset[str]:
         try:

@@ -183,11 +183,9 @@ def report_version_and_plugins(capabilities: Capabilities, management: str, node
         if node.enabled_plugins is not None and node.running and "rabbitmq_prometheus" not in node.enabled_plugins
     ]
     version = f"{capabilities.product} {truncate_as_single_line(capabilities.version, 40)}".strip()
-    plugin = (
-        f", management plugin {truncate_as_single_line(management, 40)}"
-        if management and management != capabilities.version
-        else ""
-    )
+    plugin = ""
+    if management and management != capabilities.version:
+        plugin = f", management plugin {truncate_as_single_line(management, 40)}"
     many = f" on {len(nodes)} nodes" if len(nodes) > 1 else ""
     trouble = list(capabilities.remarks)
     if down:
@@ -208,11 +206,10 @@ def report_amqp_listener(where: str, addresses: Sequence[str], *, tls: bool, ver
 
     `verified` is true if the listener is known to belong to the same broker as the management API.
     """
-    broker = (
-        "It is the same broker as the management URL."
-        if verified
-        else "Warren could not open a vhost to verify that it is the same broker."
-    )
+    if verified:
+        broker = "It is the same broker as the management URL."
+    else:
+        broker = "Warren could not open a vhost to verify that it is the same broker."
     if tls:
         return ConnectionCheck("AMQP", CheckStatus.OK, f"{where} accepts AMQP with TLS. {broker}")
     if all(is_loopback(address) for address in addresses):

@@ -151,11 +151,9 @@ def get_delivery_count(headers: Table | None) -> int | None:
 
 def _get_origin_of_moved_message(headers: Table | None) -> Origin | None:
     exchange, key = find_field(headers, FIRST_EXCHANGE), find_field(headers, FIRST_KEY)
-    return (
-        None
-        if exchange is None or key is None
-        else Origin(_parse_short_string_as_bytes(exchange), (_parse_short_string_as_bytes(key),), "", "", died=False)
-    )
+    if exchange is None or key is None:
+        return None
+    return Origin(_parse_short_string_as_bytes(exchange), (_parse_short_string_as_bytes(key),), "", "", died=False)
 
 
 def _get_first_death_queue_and_reason(headers: Table | None) -> tuple[str, str]:

@@ -90,9 +90,8 @@ def get_dead_letter_settings(
     """
     exchange = arguments.get("x-dead-letter-exchange", policy.get("dead-letter-exchange"))
     key = arguments.get("x-dead-letter-routing-key", policy.get("dead-letter-routing-key"))
-    ttl_ms, unused_ms = (
-        get_effective_value(name, arguments, policy, queue_type) for name in ("message-ttl", "expires")
-    )
+    ttl_ms = get_effective_value("message-ttl", arguments, policy, queue_type)
+    unused_ms = get_effective_value("expires", arguments, policy, queue_type)
     return DeadLetterSettings(
         name,
         exchange if isinstance(exchange, str) else None,

@@ -43,12 +43,8 @@ def find_queues_fed_by_publishers(
         elif bound and router.get_exchange_type(exchange) in {"direct", "topic"}:
             for key in {binding.key for binding in bindings if binding.name in work_queues}:
                 example = ".".join(_ANY_WORD if word in {"*", "#"} else word for word in key.split("."))
-                fed |= {
-                    name
-                    for name, _ in router.find_possible_destinations(
-                        exchange, build_literal_routing_key(example), budget
-                    )
-                } & bound
+                reached = router.find_possible_destinations(exchange, build_literal_routing_key(example), budget)
+                fed |= {name for name, _ in reached} & bound
     return fed
 
 

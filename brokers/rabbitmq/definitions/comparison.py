@@ -97,9 +97,8 @@ class Difference:
     @property
     def key(self) -> str:
         """A hash of this difference, which changes if the object is edited in the file or on the broker."""
-        return hashlib.sha256(to_canonical_json([self.section.name, self.record, self.current]).encode()).hexdigest()[
-            :24
-        ]
+        text = to_canonical_json([self.section.name, self.record, self.current])
+        return hashlib.sha256(text.encode()).hexdigest()[:24]
 
 
 @dataclass(frozen=True, slots=True)

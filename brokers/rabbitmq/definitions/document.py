@@ -146,13 +146,10 @@ def _choose_source_vhost(document: Mapping[str, Any], vhost: str | None, from_vh
     # Up to 3.x, the export of one vhost names the vhost in policies and parameters only.
     single = None in owners and len(named) <= 1 and not listed
     if vhost is None:
-        if single or from_vhost:
-            why = (
-                "The file doesn’t name a vhost for its objects."
-                if single
-                else "A source vhost requires a target vhost."
-            )
-            raise VhostChoiceError(f"{why} Choose the target vhost.")
+        if single:
+            raise VhostChoiceError("The file doesn’t name a vhost for its objects. Choose the target vhost.")
+        if from_vhost:
+            raise VhostChoiceError("A source vhost requires a target vhost. Choose the target vhost.")
         return None
     if not named or (from_vhost or vhost) in named:
         return from_vhost or vhost

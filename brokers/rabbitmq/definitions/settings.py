@@ -141,12 +141,9 @@ def _format_setting(key: str, settings: Mapping[str, Any]) -> str:
     if key not in settings:
         return "none"
     value = _mask_secret_values({key: hide_secrets(settings[key])})[key]
-    text = (
-        value
-        if isinstance(value, str) and _can_display_without_quotes(value)
-        else json.dumps(value, ensure_ascii=False)
-    )
-    return truncate_as_single_line(text, _MAX_VALUE_LENGTH)
+    if not isinstance(value, str) or not _can_display_without_quotes(value):
+        value = json.dumps(value, ensure_ascii=False)
+    return truncate_as_single_line(value, _MAX_VALUE_LENGTH)
 
 
 def _can_display_without_quotes(value: str) -> bool:

@@ -242,13 +242,11 @@ def describe_unexpected_response(answer: BrokerResponse, endpoint: Endpoint) -> 
     For example, the result can be "with an empty body".
     """
     title = _TITLE.search(answer.body[:4096])
-    if title is not None or answer.body.lstrip()[:1] == b"<" or "html" in answer.content_type:
-        named = (
-            f" titled {quote_name(endpoint.redact_secrets(title[1].decode('utf-8', 'replace')), 60)}"
-            if title is not None
-            else ""
-        )
-        return f"with an HTML page{named}"
+    if title is not None:
+        text = endpoint.redact_secrets(title[1].decode("utf-8", "replace"))
+        return f"with an HTML page titled {quote_name(text, 60)}"
+    if answer.body.lstrip()[:1] == b"<" or "html" in answer.content_type:
+        return "with an HTML page"
     if not answer.body.strip():
         return "with an empty body"
     return (

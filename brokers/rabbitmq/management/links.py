@@ -138,10 +138,8 @@ def build_shovel_links(statuses: Iterable[ShovelInfo], declared: Iterable[Shovel
 
 
 def _build_shovel_link(shovel: ShovelInfo, value: dict[str, Any]) -> Link:
-    source, target = (
-        _get_shovel_source_or_target(shovel, "src", value),
-        _get_shovel_source_or_target(shovel, "dest", value),
-    )
+    source = _get_shovel_source_or_target(shovel, "src", value)
+    target = _get_shovel_source_or_target(shovel, "dest", value)
     uris = shovel.src_uri or _get_declared_uri(value, "src"), shovel.dest_uri or _get_declared_uri(value, "dest")
     begins, ends = (
         end if end[0] != "address" and _is_local_vhost_uri(uri, shovel.vhost) else None

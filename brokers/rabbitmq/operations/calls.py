@@ -215,11 +215,9 @@ def validate_operation_input(step: Step) -> dict[str, Any]:
     Operations that edit an object only need values for the fields that change.
     """
     operation = OPERATIONS[step.operation]
-    return (
-        operation.validate_partial_input(step.values)
-        if operation.is_edit
-        else operation.validate_input_with_defaults(step.values)
-    )
+    if operation.is_edit:
+        return operation.validate_partial_input(step.values)
+    return operation.validate_input_with_defaults(step.values)
 
 
 def compute_state_digest(operation: Operation, record: Record | None) -> str:

@@ -60,13 +60,9 @@ def _plan_restore(read: Read, creation: Operation, values: Values, record: Recor
     steps, limits = [], []
     if creation.is_edit:
         document = build_body_to_recreate_object(creation, record)
-        steps.append(
-            _build_restore_operation(
-                creation,
-                values,
-                _preserve_queue_node_and_type(read, record, document) if creation.kind == "queue" else document,
-            )
-        )
+        if creation.kind == "queue":
+            document = _preserve_queue_node_and_type(read, record, document)
+        steps.append(_build_restore_operation(creation, values, document))
     elif creation.kind != "binding":
         steps.append(Step(creation.name, dict(values)))
     declare, permit = OPERATIONS["exchange.declare"], OPERATIONS["topic_permission.set"]

@@ -64,11 +64,10 @@ def parse_metrics(body: bytes, names: Collection[str]) -> dict[str, ParsedMetric
     metrics: dict[str, ParsedMetric] = {}
     for name in names:
         runs = None if runs_by_name is None else runs_by_name.get(name.encode(), [])
-        block = (
-            _find_metric_block(text, name.encode())
-            if runs is None
-            else exposition_runs.extract_metric_lines(text, runs)
-        )
+        if runs is None:
+            block = _find_metric_block(text, name.encode())
+        else:
+            block = exposition_runs.extract_metric_lines(text, runs)
         if len(block) > 1:
             taken, plain = _parse_metric_block(block, name.encode())
             if taken[0]:
