@@ -11,6 +11,7 @@ from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import Connection, connect, open_socket
 from brokers.rabbitmq.amqp.errors import (
     ClosedError,
+    build_close_error,
     build_connection_lost_error,
     build_reply_timeout_error,
     build_wrong_protocol_error,
@@ -20,9 +21,9 @@ from brokers.rabbitmq.amqp.sasl import build_login_refused_error, choose_sasl_lo
 from brokers.rabbitmq.amqp.transport import FRAME_MAX, Transport
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY, sign_in_and_verify_broker
 from brokers.rabbitmq.amqp10 import codec
-from brokers.rabbitmq.amqp10.codec import Symbol
+from brokers.rabbitmq.amqp10.codec import Described, Symbol
 from brokers.rabbitmq.amqp10.frames import CLOSE, FRAME, OPEN, build_frame, convert_error, decode_fields
-from brokers.rabbitmq.amqp10.management import ManagementSession
+from brokers.rabbitmq.amqp10.sections import PROPERTIES, VALUE, iter_sections
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError
 from brokers.rabbitmq.http.client import get_token_cache
@@ -215,3 +216,30 @@ class Amqp10Connection(Transport):
             reason = reply[0]
             self.error = convert_error(reason, self.where, is_connection=True) if reason else None
             self.error = self.error or build_connection_lost_error(self.where)
+
+
+class ManagementSession(Session):
+    """A pair of links to RabbitMQ's management address. Every call can raise BrokerError."""
+
+    def __init__(self, connection: Amqp10Connection) -> None:
+        super().__init__(connection)
+        self._responses: list[tuple[str, object]] = []
+        self._sender = self.attach("/management", receives=False)
+        self._receiver = self.attach("/management", receives=True)
+        self.wait_for_link(self._receiver)
+
+    def request(self, method: str, path: str, body: object = None) -> None:
+        self.grant_credit(self._receiver, 1)
+        self.wait_until(lambda: self.can_transfer(self._sender))
+        sections = Described(PROPERTIES, [str(self._sender.count), None, path, method, "$me"]), Described(VALUE, body)
+        self.transfer(self._sender, b"".join(map(codec.encode, sections)), is_settled=True)
+        self.wait_until(lambda: self._responses)
+        status, reason = self._responses.pop()
+        if not status.startswith("2"):
+            code = {"403": 403, "404": 404}.get(status, 406)
+            raise build_close_error(code, str(reason), self.connection.where, connection=False)
+
+    def handle_message(self, delivery_id: int, payload: bytes) -> None:
+        del delivery_id
+        sections = {section.code: codec.decode(section.value) for section in iter_sections(payload)}
+        self._responses.append((str(sections[PROPERTIES][3]), sections.get(VALUE)))
