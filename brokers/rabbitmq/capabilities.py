@@ -73,10 +73,7 @@ def detect_capabilities(overview: Overview, endpoint: Endpoint, nodes: Iterable[
 
 
 def _has_prometheus_label_escaping(version: str) -> bool:
-    """Return whether a RabbitMQ version escapes Prometheus label values.
-
-    Escaping was added in 3.11.28 and 3.12.11.
-    """
+    """Escaping was added in RabbitMQ 3.11.28 and 3.12.11."""
     numbers = parse_version_numbers(version)
     if len(numbers) == 2:
         return numbers >= (3, 11)

@@ -79,7 +79,6 @@ class Endpoint:
 
     @property
     def oauth_client(self) -> OAuthClient | None:
-        """The OAuth 2 client that obtains this endpoint's tokens, or None."""
         if not self.oauth_url:
             return None
         credentials = self.oauth_url, self.oauth_client_id, self.oauth_client_secret
@@ -92,7 +91,6 @@ class Endpoint:
 
     @property
     def scheme(self) -> str:
-        """The management URL's scheme, `http` or `https`."""
         return urlsplit(self.management_url).scheme
 
     @property
@@ -102,7 +100,6 @@ class Endpoint:
 
     @property
     def port(self) -> int:
-        """The management API's port."""
         return get_url_port(urlsplit(self.management_url))
 
     @property
@@ -139,10 +136,7 @@ class Endpoint:
         )
 
     def with_management_user(self) -> Endpoint:
-        """Return a copy of this endpoint that signs in as `acting_username`, the user for making changes.
-
-        If no such user is configured, return the endpoint unchanged.
-        """
+        """Return a copy that signs in as `acting_username`, or this endpoint itself if no such user is configured."""
         if not self.acting_username:
             return self
         return replace(self, username=self.acting_username, password=self.acting_password, token="", oauth_url="")
@@ -219,18 +213,15 @@ def strip_credentials(text: str) -> str:
 
 
 def format_host_port(url: str) -> str:
-    """Return a URL's `host:port`, for use in error messages."""
     parts = urlsplit(url)
     return f"{bracket_ipv6(parts.hostname or '')}:{get_url_port(parts)}"
 
 
 def bracket_ipv6(host: str) -> str:
-    """Wrap an IPv6 address in brackets for use in a URL. Other hosts are returned unchanged."""
     return f"[{host}]" if ":" in host else host
 
 
 def get_url_port(parts: SplitResult) -> int:
-    """Return a URL's port, or the scheme's standard port if it has none."""
     return parts.port or (443 if parts.scheme == "https" else 80)
 
 

@@ -55,10 +55,7 @@ class ErrorKind(StrEnum):
 
 
 class BrokerError(Exception):
-    """A request to the broker failed.
-
-    `detail` is the error message, and `remedy` is a suggested fix. Neither contains credentials.
-    """
+    """A failed request. `detail` is the error message and `remedy` a suggested fix. Neither contains credentials."""
 
     def __init__(self, kind: ErrorKind, detail: str, remedy: str, *, status: int | None = None) -> None:
         super().__init__(detail)
@@ -103,10 +100,7 @@ class ForbiddenError(ResponseError):
 
 
 class PermissionRefusedError(ForbiddenError):
-    """The user lacks a configure, write or read permission.
-
-    `reason` is a short form of the error message that names the permission and the vhost.
-    """
+    """The user lacks a configure, write or read permission. `reason` briefly names the permission and the vhost."""
 
     def __init__(
         self,
@@ -143,10 +137,7 @@ class RejectedError(ResponseError):
 
 
 class NoVhostPermissionsError(ResponseError):
-    """The user has no permissions in the vhost, and therefore can't list the vhost's objects.
-
-    RabbitMQ reports this as HTTP 401 in versions 3.10 and 4.0, and as HTTP 404 in version 4.3.
-    """
+    """The user has no permissions in the vhost, so can't list its objects. HTTP 401 on 3.10 and 4.0, 404 on 4.3."""
 
     def __init__(self, vhost: str, username: str, where: str, *, status: int | None = None, remedy: str) -> None:
         super().__init__(

@@ -51,7 +51,6 @@ class GrantMethod(Enum):
 
 
 def get_grant_method(user: Endpoint) -> GrantMethod:
-    """Return how this user's permissions are granted: by token scopes, in the management UI or from a shell."""
     if user.uses_token:
         return GrantMethod.TOKEN_SCOPES
     return GrantMethod.MANAGEMENT_UI if detect_hosting_provider(user.host) else GrantMethod.SHELL
@@ -68,7 +67,6 @@ class Grant:
     patterns: tuple[str, str, str] = ("", "", "")
 
     def build_rabbitmqctl_commands(self) -> tuple[str, ...]:
-        """Return the rabbitmqctl commands that apply this grant."""
         tags = [build_set_tags_command(self.user, {*self.current_tags, *self.tags})] if self.tags else []
         return (*tags, *(build_grant_command(vhost, self.user, self.patterns) for vhost in self.vhosts))
 
@@ -117,7 +115,6 @@ def describe_how_to_grant_vhost_access(user: Endpoint, username: str, vhost: str
 
 
 def describe_how_to_add_tag(user: Endpoint, tag: str) -> str:
-    """Return instructions for giving a RabbitMQ user a tag, such as `monitoring`."""
     where = get_grant_method(user)
     instructions = Grant(user.username, (tag,)).build_instructions(where)
     if where is GrantMethod.TOKEN_SCOPES:

@@ -87,10 +87,7 @@ def get_listener_hosts(listener: Listener, entered: str) -> list[str]:
 
 
 def _get_path_prefix(overview: Overview, node: str) -> str:
-    """Return the path prefix of a node's management API, or "" if there is none.
-
-    If the overview has no entry for this node's management API, another node's prefix is used.
-    """
+    """Return the path prefix of a node's management API, or "". If the overview lacks the node, use another's."""
     served = [context for context in overview.contexts or () if context.description == _MANAGEMENT]
     served.sort(key=lambda context: context.node != node)
     path = (served[0].path or "").rstrip("/") if served else ""

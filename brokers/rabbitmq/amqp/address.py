@@ -50,15 +50,11 @@ class Address:
 def find_amqp_address(
     endpoint: Endpoint, overview: Callable[[], Overview], vhost: str, node: str | None = None
 ) -> Address:
-    """Choose the AMQP listener to connect to, and return its address with the credentials to use.
+    """Return the address of the first AMQP listener that accepts connections. Raises BrokerError.
 
-    The candidates are the AMQP URLs configured in Warren or, if there are none, the listeners that the broker reports.
-    The first candidate that accepts connections is chosen.
-
-    Reported listeners on `node` are tried first. If the management API uses TLS, reported listeners that are remote and
-    unencrypted are skipped.
-
-    The credentials are the management user's, if one is configured. Raises BrokerError.
+    The candidates are the AMQP URLs configured in Warren or else the broker's reported listeners, starting with those
+    on `node`. If the management API uses TLS, reported listeners that are remote and unencrypted are skipped. The
+    credentials are the management user's, if one is configured.
     """
     user = endpoint.with_management_user()
     if not user.username and not user.uses_token and not endpoint.amqp_external:

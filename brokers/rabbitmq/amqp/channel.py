@@ -58,10 +58,7 @@ class ReturnedMessage:
 
 @dataclass(frozen=True, slots=True)
 class Confirm:
-    """A publisher confirm: an ack if `ok` is true, otherwise a nack.
-
-    It applies to `tag`, or to all tags up to and including `tag` if `multiple` is true.
-    """
+    """A publisher confirm: an ack if `ok`, otherwise a nack. With `multiple`, it also applies to all lower tags."""
 
     tag: int
     multiple: bool
@@ -127,10 +124,7 @@ class Channel:
         return ready, consumers
 
     def check_exchange_exists(self, exchange: bytes) -> None:
-        """Raise NotFoundError if an exchange doesn't exist.
-
-        This uses a passive declare, so a missing exchange also closes the channel.
-        """
+        """Raise NotFoundError if an exchange doesn't exist. This passive declare then also closes the channel."""
         request = (
             b"\x00\x00" + f.encode_shortstr(exchange) + f.encode_shortstr(b"direct") + b"\x01" + f.encode_longstr(b"")
         )
@@ -166,10 +160,7 @@ class Channel:
         self.call(f.TX_ROLLBACK, b"", f.TX_ROLLBACK_OK)
 
     def delete_queue(self, queue: bytes, *, only_empty: bool, only_unused: bool = False) -> int:
-        """Delete a queue and return the number of messages it held.
-
-        Quorum queues don't support `only_empty` or `only_unused`.
-        """
+        """Delete a queue and return its message count. Quorum queues don't support the `only_` options."""
         bits = bytes((only_unused | only_empty << 1,))
         _, reply = self.call(f.QUEUE_DELETE, b"\x00\x00" + f.encode_shortstr(queue) + bits, f.QUEUE_DELETE_OK)
         return int.from_bytes(reply, "big")
@@ -208,7 +199,6 @@ class Channel:
         self.call(f.BASIC_CANCEL, f.encode_shortstr(consumer) + b"\x00", f.BASIC_CANCEL_OK)
 
     def enable_confirms(self) -> None:
-        """Enable publisher confirms on this channel."""
         self.call(f.CONFIRM_SELECT, b"\x00", f.CONFIRM_SELECT_OK)
 
     # Asynchronous methods
@@ -223,8 +213,7 @@ class Channel:
     def publish(self, exchange: bytes, key: bytes, properties: bytes, body: bytes, *, mandatory: bool = True) -> int:
         """Buffer a message for sending and return the delivery tag that its confirm will have.
 
-        Raises TooLargeError if the properties don't fit in one frame. In that case nothing is sent and the channel
-        stays open.
+        If the properties don't fit in one frame, this raises TooLargeError, sends nothing and keeps the channel open.
         """
         if self.error is not None:
             raise self.error

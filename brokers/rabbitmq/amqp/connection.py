@@ -89,11 +89,7 @@ class Connection(FrameTransport):
             self.abort()
 
     def process_io(self) -> bool:
-        """Send and receive pending data.
-
-        If the OAuth 2 token has been renewed, the new token is sent first, so that the broker keeps the connection
-        open.
-        """
+        """Send and receive pending data, after any renewed OAuth 2 token, which keeps the connection open."""
         if self._tokens is not None and self.error is None:
             try:
                 token = self._tokens.get()
@@ -221,10 +217,7 @@ class Connection(FrameTransport):
         return start[at + 4 : at + 4 + int.from_bytes(start[at : at + 4], "big")].decode(errors="replace").split()
 
     def close(self) -> None:
-        """Close the connection gracefully, so that the broker processes everything sent so far.
-
-        If the connection has already failed, only close the socket.
-        """
+        """Close gracefully, so that the broker processes everything sent. After a failure, only close the socket."""
         if companion := self.companion:
             self.companion = None
             companion.close()

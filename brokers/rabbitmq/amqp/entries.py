@@ -21,11 +21,7 @@ _length = struct.Struct(">I").unpack_from
 def split_table(
     data: bytes, start: int, end: int, drop: Container[bytes], copy: Container[bytes] = ()
 ) -> tuple[bytes, bytes]:
-    """Return two filtered copies of an encoded field table.
-
-    The first has every entry except those named in `drop`. The second has only the entries named in `copy`. Raises
-    `CodecError`.
-    """
+    """Return a table's entries that aren't named in `drop`, and those named in `copy`. Raises `CodecError`."""
     remaining, copied = [], []
     at = start
     try:
@@ -46,10 +42,7 @@ def split_table(
 
 
 def get_raw_values(data: bytes, start: int, end: int, names: Container[bytes]) -> dict[bytes, bytes]:
-    """Look up `names` in a field table, and return their values without decoding them.
-
-    If a name is repeated, the first value is used. Raises `CodecError`.
-    """
+    """Return the raw values of `names`. If a name is repeated, the first value is used. Raises `CodecError`."""
     values: dict[bytes, bytes] = {}
     at = start
     try:

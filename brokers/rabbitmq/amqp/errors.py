@@ -57,19 +57,13 @@ class TooLargeError(ResponseError):
 
 
 class UnverifiedBrokerError(ResponseError):
-    """The AMQP listener and the management API may belong to different brokers.
-
-    This is raised before any message is read or published.
-    """
+    """The AMQP listener and the management API may be different brokers. No message has been read or published."""
 
 
 def build_close_error(
     code: int, text: str, where: str, *, connection: bool, method: tuple[int, ...] = ()
 ) -> BrokerError:
-    """Return the error to raise when the broker sends channel.close or connection.close.
-
-    `method` is the (class ID, method ID) of the AMQP method that failed.
-    """
+    """Return the error for channel.close or connection.close. `method` is the failed (class ID, method ID)."""
     reason = clean_broker_error_text(text, 300)
     if code == 403 and "token has expired" in text:
         # A new connection gets a new token, so callers treat this like any lost connection.
@@ -113,10 +107,7 @@ def parse_permission_error(text: str, where: str, method: tuple[int, ...] = ()) 
 def build_unverified_connection_error(
     where: str, management: str, username: str, vhost: str, *, needs_marker: bool
 ) -> UnverifiedBrokerError:
-    """Return the error for an AMQP connection that doesn't appear in the management API.
-
-    The connection may have reached a different broker.
-    """
+    """Return the error for a connection that the management API doesn't show, and may have reached another broker."""
     grant = (
         f" If the URL is correct and NAT or a proxy is in between, grant {username} the configure permission "
         f"^warren\\. in vhost {quote_name(vhost)}."
@@ -130,7 +121,6 @@ def build_unverified_connection_error(
 
 
 def build_wrong_broker_error(where: str, management: str, vhost: str) -> UnverifiedBrokerError:
-    """Return the error for an AMQP URL that points to a different broker than the management URL."""
     return UnverifiedBrokerError(
         ErrorKind.WRONG_CLUSTER,
         f"AMQP at {where} is a different broker: it has no vhost {quote_name(vhost)}, but the management API at "
@@ -165,7 +155,6 @@ def build_reply_timeout_error(where: str, seconds: float) -> UnreachableError:
 
 
 def build_frame_too_large_error(where: str, size: int, frame_max: int) -> TooLargeError:
-    """Return the error for an outgoing message whose headers and properties don't fit in one frame."""
     return TooLargeError(
         ErrorKind.REFUSED_REQUEST,
         f"{where} accepts at most {frame_max >> 10} KiB of headers and properties. This message has {size:,} bytes.",
@@ -174,7 +163,6 @@ def build_frame_too_large_error(where: str, size: int, frame_max: int) -> TooLar
 
 
 def build_headers_too_large_error(where: str, size: int) -> ResponseError:
-    """Return the error for an incoming message whose headers exceed Warren's limit."""
     return ResponseError(
         ErrorKind.TOO_LARGE,
         f"{where} sent a message with {size >> 20:,} MiB of headers, which exceeds Warren's limit.",
@@ -183,7 +171,6 @@ def build_headers_too_large_error(where: str, size: int) -> ResponseError:
 
 
 def build_wrong_protocol_error(where: str) -> ResponseError:
-    """Return the error for a response that is not valid AMQP."""
     return ResponseError(
         ErrorKind.NOT_RABBITMQ,
         f"The response from {where} is not AMQP.",
@@ -202,10 +189,7 @@ def build_password_refused_error(where: str, username: str, reason: str) -> Unau
 
 
 def build_vhost_refused_error(where: str, vhost: str, username: str, reason: str) -> ResponseError:
-    """Return the error for a vhost that the broker refused to open.
-
-    If the vhost doesn't exist, the error is a NotFoundError.
-    """
+    """Return the error for a vhost that the broker refused to open. It is a NotFoundError if the vhost is missing."""
     if "refused for user" in reason and "limit" not in reason.rpartition("refused for user")[2].partition(":")[2]:
         return NoVhostPermissionsError(vhost, username, where, status=530, remedy=GRANT_LEVEL)
     detail = f"{username or 'The user'} can't open vhost {quote_name(vhost)}: {clean_broker_error_text(reason)}"

@@ -235,10 +235,7 @@ def _encode_fixed_width_value(tag: str, value: Any) -> bytes:
 
 
 def _read_float(data: bytes) -> float:
-    """Decode a 32-bit float.
-
-    NaNs are converted by hand to preserve their exact bits, which the CPU's conversion to 64 bits would change.
-    """
+    """Decode a 32-bit float. NaNs are converted by hand, because the CPU's conversion would change their bits."""
     bits = int.from_bytes(data, "big")
     if bits & 0x7F800000 == 0x7F800000 and bits & 0x7FFFFF:
         wide = (bits >> 31) << 63 | 0x7FF << 52 | (bits & 0x7FFFFF) << 29

@@ -66,7 +66,6 @@ def build_method_frame(channel: int, number: int, arguments: bytes = b"") -> byt
 
 
 def build_ack_or_reject_frame(channel: int, number: int, tag: int, bits: int) -> bytes:
-    """Return a basic.ack, basic.nack or basic.reject frame."""
     return _TAG.pack(METHOD, channel, 13, number, tag, bits) + END
 
 

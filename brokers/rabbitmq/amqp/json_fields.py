@@ -74,10 +74,7 @@ def text_to_json(value: bytes) -> str | dict[str, str]:
 
 
 def text_from_json(value: object, where: str) -> bytes:
-    """Convert a string or `{"base64": …}` to bytes.
-
-    Raises `InvalidMessageError`. `where` is the field name to show in the error.
-    """
+    """Convert a string or `{"base64": …}` to bytes. Raises `InvalidMessageError`, which names the field `where`."""
     if isinstance(value, str):
         try:
             return value.encode()
@@ -94,8 +91,7 @@ def text_from_json(value: object, where: str) -> bytes:
 def table_to_json(table: Table) -> dict[str, Any] | list[dict[str, Any]]:
     """Convert a field table to a JSON object keyed by field name.
 
-    Names that are repeated or are not valid UTF-8 can't be JSON keys. A table with such names is converted to a list
-    instead, with one object (name, type and value) per field.
+    If a name is repeated or isn't valid UTF-8, the result is a list of objects with name, type and value instead.
     """
     by_name: dict[str, Any] = {}
     for name, field in table:
@@ -210,10 +206,7 @@ def _parse_integer(tag: str, value: object, where: str) -> int:
 
 
 def _float_to_json(tag: str, value: float) -> float | str:
-    """Convert a float to JSON, using the fewest digits that preserve its exact value.
-
-    NaN and infinity are returned as strings, because JSON has no numbers for them.
-    """
+    """Return the fewest digits that preserve the exact value. NaN and infinity are strings, as JSON lacks them."""
     if math.isfinite(value):
         return _round_float32_to_fewest_digits(value) if tag == "f" else value
     return str(value)

@@ -91,10 +91,7 @@ def encode_properties(properties: Properties) -> bytes:
 
 
 def decode_headers(data: bytes) -> Table | None:
-    """Decode only the headers from encoded properties, or return None if there are none.
-
-    This is cheaper than decoding all properties. Raises `CodecError`.
-    """
+    """Decode only the headers, which is cheaper than all properties. None if there are none. Raises `CodecError`."""
     for _, size, start, stop in _locate_properties(data):
         if size == _TABLE:
             return decode_table(data[start + 4 : stop])
@@ -102,10 +99,7 @@ def decode_headers(data: bytes) -> Table | None:
 
 
 def get_raw_headers(data: bytes, names: Container[bytes]) -> dict[bytes, bytes]:
-    """Return the values of the named headers without decoding them. Raises `CodecError`.
-
-    Each value is in the format that `fields.encode_value` produces.
-    """
+    """Return the named headers' values, still encoded as by `fields.encode_value`. Raises `CodecError`."""
     for _, size, start, stop in _locate_properties(data):
         if size == _TABLE:
             return entries.get_raw_values(data, start + 4, stop, names)
@@ -190,11 +184,7 @@ def encode_headers(headers: Mapping[bytes, Field | bytes]) -> bytes:
 
 
 def split_headers(data: bytes, drop: Container[bytes], copy: Container[bytes] = ()) -> tuple[bytes, bytes]:
-    """Return two filtered copies of a message's headers, both still encoded.
-
-    The first has every header except those named in `drop`. The second has only the headers named in `copy`. Raises
-    `CodecError`.
-    """
+    """Return the encoded headers that aren't named in `drop`, and those named in `copy`. Raises `CodecError`."""
     for _, size, start, stop in _locate_properties(data):
         if size == _TABLE:
             return entries.split_table(data, start + 4, stop, drop, copy)
@@ -246,10 +236,9 @@ def _list_present_properties(flags: int) -> tuple[tuple[str, int], ...]:
 
 @lru_cache(maxsize=64)
 def _locate_properties(data: bytes) -> tuple[tuple[str, int, int, int], ...]:
-    """Return the name, size, start offset and end offset of each property that is present.
+    """Return the name, size, start and end of each property that is present, including any length prefix.
 
-    The offsets include any length prefix. The result is cached because a message's properties are usually read several
-    times in a row.
+    The result is cached because a message's properties are usually read several times in a row.
     """
     segments = []
     at, end = 2, len(data)

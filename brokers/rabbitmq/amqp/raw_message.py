@@ -30,10 +30,7 @@ _NAMES: Final = codec.Properties.__slots__
 
 @dataclass(frozen=True, slots=True)
 class RawMessage:
-    """A message exactly as it was stored in a queue.
-
-    `properties` holds encoded bytes (see `brokers.rabbitmq.amqp.properties`).
-    """
+    """A message exactly as it was stored in a queue. `properties` is encoded (see `amqp.properties`)."""
 
     exchange: bytes
     routing_key: bytes

@@ -22,10 +22,7 @@ class Login:
 
 
 def choose_sasl_login(address: Address, offered: Collection[str]) -> Login:
-    """Return the SASL login for the broker's settings.
-
-    Raises BrokerError if the listener doesn't offer the required mechanism.
-    """
+    """Return the SASL login for the broker's settings. Raises BrokerError if its mechanism isn't offered."""
     mechanism = "EXTERNAL" if address.endpoint.amqp_external else "PLAIN"
     if mechanism not in offered:
         raise _build_unsupported_mechanism_error(address, mechanism, offered)

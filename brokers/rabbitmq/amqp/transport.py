@@ -52,7 +52,6 @@ class Transport(ABC):
         self._blocked = reason
 
     def count_deliveries(self) -> int:
-        """Return how many messages have been received."""
         return self.received + (self.companion.received if self.companion else 0)
 
     def fileno(self) -> int:
@@ -85,16 +84,12 @@ class Transport(ABC):
     def process_events(self, timeout: float = 0.0) -> None:
         """Send buffered data and process any frames that arrive within `timeout` seconds.
 
-        Raises BrokerError if the connection has closed. If the broker closes only a channel, the error is raised the
-        next time that channel is used.
+        Raises BrokerError if the connection has closed. A closed channel raises its error when it is next used.
         """
         wait_for_io([self], timeout)
 
     def process_io(self) -> bool:
-        """Send and receive without blocking, and return whether any data arrived.
-
-        Raises BrokerError if the connection has closed.
-        """
+        """Send and receive without blocking, and return whether any data arrived. Raises BrokerError once closed."""
         if self.error is not None:
             raise self.error
         heard_at = self._heard_at
@@ -122,7 +117,6 @@ class Transport(ABC):
             self.companion.abort()
 
     def _read_available(self) -> None:
-        """Read and dispatch the data that is available without blocking."""
         total = 0
         while True:
             try:
@@ -169,10 +163,7 @@ class Transport(ABC):
 
 
 def wait_for_io(connections: Iterable[Transport], timeout: float) -> None:
-    """Send and receive on several connections, waiting up to `timeout` seconds for any activity.
-
-    Raises BrokerError if any of the connections has closed.
-    """
+    """Send and receive, waiting up to `timeout` seconds for activity. Raises BrokerError if a connection closed."""
     wires = list(connections)
     heard = [wire.process_io() for wire in wires]
     if any(heard) or timeout <= 0:

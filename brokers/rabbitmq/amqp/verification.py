@@ -211,10 +211,7 @@ class _ConnectionFinder:
 
     @cached_property
     def _api_client_for_amqp_user(self) -> Management:
-        """A management API client that signs in as the same user as the AMQP connection.
-
-        If that user has no API access, the client signs in as the monitoring user instead.
-        """
+        """A client that signs in as the AMQP user, or as the monitoring user if the AMQP user has no API access."""
         if not self._address.endpoint.acting_username:
             return self._monitoring
         client = self._open_api_client(self._address.endpoint.with_management_user())
@@ -230,8 +227,5 @@ class _ConnectionFinder:
 
 
 def _contains_json_string(answer: BrokerResponse, text: str) -> bool:
-    """Return whether an HTTP response is successful and contains `text` as a JSON string.
-
-    Error responses are excluded because they may echo the request URL, which can contain `text`.
-    """
+    """An error response doesn't count, because they may echo the request URL, which can contain `text`."""
     return answer.status == HTTPStatus.OK and f'"{text}"'.encode() in answer.body

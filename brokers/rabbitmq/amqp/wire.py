@@ -33,8 +33,6 @@ class FrameReceiver(Protocol):
 
 
 class FrameTransport(Transport):
-    """Sends and receives AMQP 0-9-1 frames."""
-
     heartbeat_frame = f.HEARTBEAT_FRAME
 
     def __init__(self, sock: socket.socket, where: str, timeout: float) -> None:
@@ -63,7 +61,6 @@ class FrameTransport(Transport):
             self.process_events(min(left, 1.0))
 
     def _dispatch_frames(self, data: bytes) -> None:
-        """Pass complete frames to their channels and buffer the remaining bytes."""
         position, length = 0, len(data)
         unpack, channels = _FRAME.unpack_from, self.takers
         while position + 8 <= length:
@@ -93,7 +90,6 @@ class FrameTransport(Transport):
         self._in = data[position:]
 
     def store_reply(self, number: int, arguments: bytes) -> None:
-        """Store the broker's reply to the pending AMQP request."""
         self._answer = (number, arguments)
 
     def _handle_connection_method(self, payload: bytes) -> None:

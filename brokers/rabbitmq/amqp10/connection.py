@@ -86,11 +86,9 @@ class Amqp10Connection(Transport):
         return self._management
 
     def declare_exclusive_queue(self, name: str) -> None:
-        """Declare a classic queue that RabbitMQ deletes when the connection ends."""
         self.management.request("PUT", f"/queues/{name}", {"exclusive": True, "arguments": {"x-queue-type": "classic"}})
 
     def delete_queue(self, name: str) -> None:
-        """Delete a queue, if it exists."""
         self.management.request("DELETE", f"/queues/{name}")
 
     def add_session(self, session: Session) -> int:

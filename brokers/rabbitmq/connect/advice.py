@@ -18,19 +18,13 @@ from brokers.rabbitmq.management.structs import Whoami
 
 
 def is_shared_hosting_user(endpoint: Endpoint, user: Whoami, vhosts: Sequence[str]) -> bool:
-    """Return whether a RabbitMQ user looks like an account on a shared hosting plan.
-
-    Such an account has a single vhost other than `/`, and neither the monitoring nor the administrator tag.
-    """
+    """An account on a shared hosting plan has one vhost other than `/`, and no monitoring or administrator tag."""
     is_limited = not user.tag_set & {"monitoring", "administrator"}
     return is_limited and not endpoint.uses_token and len(vhosts) == 1 and vhosts[0] != "/"
 
 
 def add_permission_advice(step: ConnectionCheck, endpoint: Endpoint) -> ConnectionCheck:
-    """Add instructions for granting the missing permissions to a connection test result.
-
-    Shell commands are left out for hosted brokers, because the user can't run them.
-    """
+    """Add instructions for granting the missing permissions to a connection test result."""
     if step.grant is not None:
         where = get_grant_method(
             endpoint if step.grant.user != endpoint.acting_username else endpoint.with_management_user()

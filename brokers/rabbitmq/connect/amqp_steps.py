@@ -40,8 +40,7 @@ def run_amqp_checks(
 ) -> tuple[list[ConnectionCheck], dict[str, frozenset[Requirement]]]:
     """Test the AMQP connection, and return (test results, the user's permissions by vhost).
 
-    `left` is a callback that returns how many seconds the next check may take. The callback raises BrokerError once the
-    test's deadline has passed.
+    `left` returns how many seconds the next check may take, and raises BrokerError after the test's deadline.
     """
     try:
         address = find_amqp_address(endpoint, lambda: overview, vhosts[0])
@@ -87,10 +86,7 @@ def _check_amqp_listener(listener: Address, seconds: float, *, verified: bool) -
 def _check_permissions_per_vhost(
     address: Address, vhosts: Sequence[str], left: Callable[[float], float]
 ) -> dict[str, frozenset[Requirement]]:
-    """Return the user's permissions in each tested vhost. Raises BrokerError.
-
-    If the user can't open a vhost, its set of permissions is empty.
-    """
+    """Return the user's permissions by tested vhost, which are empty if it can't be opened. Raises BrokerError."""
     ends_at = clock.monotonic() + left(_VHOSTS_S)
     # Test one vhost on its own first, so that a wrong password fails only once.
     found = {vhosts[0]: _check_vhost_permissions(address, left(STATISTICS_WAIT_S))}

@@ -106,10 +106,7 @@ class _ConnectionTest:
                 return
 
     def diagnose_wrong_port(self, error: BrokerError) -> BrokerError:
-        """Return a more specific error if the port serves something other than the management API.
-
-        Otherwise, return `error` unchanged.
-        """
+        """Return a more specific error if the port doesn't serve the management API, or else `error` itself."""
         left = min(_PROBE_S, (self.ends_at - clock.monotonic()) / 4)
         if self.addresses and left > 0:
             return diagnose_wrong_port_or_scheme(error, self.endpoint, left, self.addresses)
@@ -281,7 +278,6 @@ class _ConnectionTest:
         return Management(client.endpoint, client=client)
 
     def get_http_client(self, endpoint: Endpoint) -> Client:
-        """Return the HTTP client for an endpoint, creating it on first use."""
         for client in self.clients:
             if client.endpoint == endpoint:
                 return client
@@ -289,10 +285,7 @@ class _ConnectionTest:
         return self.clients[-1]
 
     def get_remaining_seconds(self, max_seconds: float) -> float:
-        """Return the seconds until the test's deadline, capped at `max_seconds`.
-
-        Raises UnreachableError if the deadline has passed.
-        """
+        """Return the seconds until the deadline, at most `max_seconds`. Raises UnreachableError if it has passed."""
         left = self.ends_at - clock.monotonic()
         if left <= 0:
             raise UnreachableError(

@@ -21,10 +21,7 @@ _AFTERTHOUGHT_S = 0.25
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """The details of a server's TLS certificate, which may not have been verified.
-
-    `names` lists the host names and IP addresses that the certificate is valid for.
-    """
+    """A server's TLS certificate, possibly unverified. `names` lists the host names and IP addresses it covers."""
 
     subject: str
     issuer: str
@@ -35,7 +32,6 @@ class Certificate:
     fingerprint: str
 
     def format_host_names(self) -> str:
-        """Return the first few host names as a comma-separated list."""
         if not self.names:
             return "no host name"
         more = f" and {len(self.names) - 4} more" if len(self.names) > 4 else ""
@@ -44,21 +40,17 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class Handshake:
-    """The result of a successful TLS handshake.
-
-    `certificate` is None if the server's certificate couldn't be parsed.
-    """
+    """A successful TLS handshake. `certificate` is None if the server's certificate couldn't be parsed."""
 
     protocol: str
     certificate: Certificate | None
 
 
 def perform_tls_handshake(endpoint: Endpoint, addresses: list[Address], timeout: float) -> Handshake:
-    """Perform a TLS handshake with the broker. Raises BrokerError if it fails.
+    """Perform a TLS handshake with the broker, without sending application data. Raises BrokerError.
 
-    If the certificate fails verification, a second, unverified handshake reads the certificate so that the error
-    message can describe the problem. Each handshake can take up to `timeout` seconds, and neither sends application
-    data.
+    If verification fails, a second, unverified handshake reads the certificate for the error message. Each handshake
+    can take up to `timeout` seconds.
     """
     try:
         return _attempt_handshake(endpoint, addresses, timeout)
@@ -136,7 +128,6 @@ def _wait_for_tls_alert(secure: ssl.SSLSocket) -> None:
 
 
 def _parse_certificate(der: bytes) -> Certificate | None:
-    """Parse a DER-encoded certificate, or return None if it is invalid."""
     try:
         certificate = x509.load_der_x509_certificate(der)
         subject, issuer = _format_x509_name(certificate.subject), _format_x509_name(certificate.issuer)

@@ -23,10 +23,7 @@ _DOUBTFUL = frozenset({ErrorKind.RESET, ErrorKind.NOT_RABBITMQ}) | _NO_API
 def diagnose_wrong_port_or_scheme(
     error: BrokerError, endpoint: Endpoint, timeout: float, addresses: list[Address] | None = None
 ) -> BrokerError:
-    """Check whether a management API request failed because the URL has the wrong port or scheme.
-
-    Return a more specific error if the port serves AMQP or Prometheus, or requires TLS. Otherwise, return `error`
-    unchanged.
+    """Return a more specific error if the port serves AMQP or Prometheus or requires TLS, or else `error` itself.
 
     The check sends no credentials, and takes up to about four times `timeout` seconds. Pass the host's IP addresses as
     `addresses` to skip the DNS lookup.

@@ -61,17 +61,12 @@ _TAGS = {
 
 
 def get_requirements_met_by_tags(tags: Iterable[str]) -> frozenset[Requirement]:
-    """Return the requirements that a RabbitMQ user's tags satisfy.
-
-    One tag can satisfy several. For example, `administrator` also counts as `monitoring`.
-    """
+    """One tag can meet several requirements. For example, `administrator` also counts as `monitoring`."""
     return frozenset(need for tag in tags for need in _TAGS.get(tag, ()))
 
 
 @dataclass(frozen=True, slots=True)
 class Feature:
-    """A Warren feature and the broker permissions that it requires."""
-
     name: str
     needs: tuple[Requirement, ...]
 
@@ -108,10 +103,7 @@ FEATURES = (
 
 @dataclass(frozen=True, slots=True)
 class PermissionLevel:
-    """A recommended set of tags and permissions for Warren's RabbitMQ user.
-
-    `permissions` holds the configure, write and read patterns.
-    """
+    """Recommended tags and permissions for Warren's user. `permissions` has the configure, write and read patterns."""
 
     title: str
     username: str
@@ -120,7 +112,6 @@ class PermissionLevel:
 
     @property
     def granted_tags_and_permissions(self) -> frozenset[Requirement]:
-        """The tags and vhost permissions that this permission level grants."""
         configure, write, read = self.permissions
         names = {need for need, prefix in CONFIGURE_PREFIXES.items() if configure and re.search(configure, prefix)}
         messages = {need for need, pattern in ((Requirement.WRITE, write), (Requirement.READ, read)) if pattern == ".*"}
@@ -134,10 +125,7 @@ class PermissionLevel:
 
     @property
     def user_creation_script(self) -> str:
-        """The rabbitmqctl commands that create a user at this permission level in the default vhost.
-
-        The commands contain no password, so `add_user` prompts for one.
-        """
+        """The rabbitmqctl commands that create such a user in the default vhost. `add_user` prompts for a password."""
         name = self.username
         commands = build_set_tags_command(name, self.tags), build_grant_command("/", name, self.permissions)
         return "\n".join((f"rabbitmqctl add_user {name}", *commands))
@@ -157,7 +145,6 @@ def get_required_level(feature: Feature) -> PermissionLevel:
 
 
 def render_levels_as_markdown() -> str:
-    """Render the permission levels as Markdown for docs/guides/start/brokers.md."""
     lines = ["| level | enables |", "|---|---|"]
     for number, level in enumerate(LEVELS):
         names = ["All of the above"] * bool(number) + [feature.name for feature in level.features]

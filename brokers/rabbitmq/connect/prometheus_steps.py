@@ -24,7 +24,6 @@ _FALLBACK: Final = "Warren will use the management API instead."
 
 
 def report_missing_prometheus_listener(user: Whoami, overview: Overview, *, is_tenant: bool) -> ConnectionCheck:
-    """Return a connection test result that explains why no Prometheus listener was found."""
     if overview.disable_stats:
         return ConnectionCheck("Prometheus", CheckStatus.WARNING, *explain_missing_prometheus_listener(overview))
     if is_tenant:
@@ -44,7 +43,6 @@ def report_missing_prometheus_listener(user: Whoami, overview: Overview, *, is_t
 def check_prometheus_endpoints(
     capabilities: Capabilities, nodes: Sequence[Node], verified: VerifiedEndpoints
 ) -> Iterator[ConnectionCheck]:
-    """Yield a connection test result for each node's Prometheus endpoint."""
     answers = verified.answers
     reached, failed = choose_prometheus_urls(capabilities.addresses, answers)
     verdict = CheckStatus.CRITICAL if capabilities.has_entered_urls else CheckStatus.WARNING

@@ -62,7 +62,6 @@ class ConnectionCheck:
 
 
 def report_dns_lookup(host: str, addresses: Sequence[str]) -> ConnectionCheck:
-    """Return a connection test result that lists the host's IP addresses."""
     distinct = list(dict.fromkeys(addresses))
     if distinct == [host]:
         return ConnectionCheck("DNS", CheckStatus.OK, f"{host} is an IP address, so no lookup is needed.")
@@ -105,10 +104,7 @@ def report_valid_certificate(handshake: Handshake, now: datetime) -> ConnectionC
 
 
 def report_tls_verification_disabled(handshake: Handshake, refusal: BrokerError | None) -> ConnectionCheck:
-    """Return a warning that TLS certificate verification is disabled.
-
-    `refusal` says why verification would fail if it were enabled. It is None if the certificate is valid.
-    """
+    """`refusal` says why verification would fail if it were enabled. It is None if the certificate is valid."""
     if refusal is None:
         return ConnectionCheck(
             "TLS",
@@ -126,7 +122,6 @@ def report_tls_verification_disabled(handshake: Handshake, refusal: BrokerError 
 
 
 def report_missing_monitoring_tag(user: Whoami, vhosts: Sequence[str], *, is_tenant: bool) -> ConnectionCheck:
-    """Return a connection test result that explains what Warren can't see without the monitoring tag."""
     if is_tenant:
         return ConnectionCheck(
             "Permissions",
@@ -146,10 +141,7 @@ def report_missing_monitoring_tag(user: Whoami, vhosts: Sequence[str], *, is_ten
 
 
 def report_vhost_access(user: Whoami, vhosts: int, readable: Mapping[str, bool]) -> ConnectionCheck:
-    """Return a connection test result that shows which vhosts the user can access.
-
-    `vhosts` is the total number of vhosts. `readable` maps each tested vhost to whether the user has access.
-    """
+    """`vhosts` is the total number of vhosts. `readable` maps each tested vhost to whether the user has access."""
     tagged = f"{format_user_name(user)} has the monitoring tag"
     closed = [vhost for vhost, is_open in readable.items() if not is_open]
     if not vhosts:
@@ -172,10 +164,7 @@ def report_vhost_access(user: Whoami, vhosts: int, readable: Mapping[str, bool])
 
 
 def report_version_and_plugins(capabilities: Capabilities, management: str, nodes: Sequence[Node]) -> ConnectionCheck:
-    """Return a connection test result that shows the broker's version, plugins and nodes.
-
-    `management` is the management plugin's version.
-    """
+    """`management` is the management plugin's version."""
     down = [node.name for node in nodes if node.running is False]
     without = [
         node.name
@@ -202,10 +191,7 @@ def report_version_and_plugins(capabilities: Capabilities, management: str, node
 
 
 def report_amqp_listener(where: str, addresses: Sequence[str], *, tls: bool, verified: bool) -> ConnectionCheck:
-    """Return the connection test's result for the AMQP listener.
-
-    `verified` is true if the listener is known to belong to the same broker as the management API.
-    """
+    """`verified` is true if the listener is known to belong to the same broker as the management API."""
     if verified:
         broker = "It is the same broker as the management URL."
     else:
@@ -230,11 +216,9 @@ def mark_amqp_check_optional(step: ConnectionCheck) -> ConnectionCheck:
 
 
 def format_user_name(user: Whoami) -> str:
-    """Return the username for use in a message, or "The user" if it is unknown."""
     return truncate_as_single_line(user.name, 80) or "The user"
 
 
 def format_node_names(nodes: Sequence[str]) -> str:
-    """Return the first few node names as a comma-separated list."""
     more = f" and {len(nodes) - 3} more" if len(nodes) > 3 else ""
     return ", ".join(truncate_as_single_line(node, 80) for node in nodes[:3]) + more

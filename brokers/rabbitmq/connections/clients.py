@@ -62,19 +62,16 @@ class ClientConnection:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the connection has no publishes, deliveries or unacked messages."""
         return self.published == self.delivered == self.unacked == 0
 
 
 def is_near_channel_limit(channels: float, channel_max: float, share: float = 0.9) -> bool:
-    """Return whether a connection is about to run out of channels."""
     return channel_max > _POOL_CHANNELS and channels >= share * channel_max
 
 
 def summarize_connections(
     connections: Iterable[ConnectionInfo], channels: Iterable[ChannelInfo]
 ) -> tuple[ClientConnection, ...]:
-    """Return a summary of each connection, with metrics summed over its channels."""
     by_connection: dict[str, list[ChannelInfo]] = defaultdict(list)
     for channel in channels:
         by_connection[channel.connection].append(channel)

@@ -98,7 +98,6 @@ class Origin:
 
     @property
     def routing_key(self) -> bytes:
-        """The routing key that the message was originally published with."""
         return self.routing_keys[0]
 
     @property

@@ -59,10 +59,7 @@ _RINGS_SAFE = (3, 13, 3)
 def list_possible_dead_letter_reasons(
     arguments: Mapping[str, Any], policy: Mapping[str, Any], queue_type: str | None, version: str
 ) -> tuple[Reason, ...]:
-    """Return the reasons why a queue could dead-letter messages, given its arguments and policy.
-
-    Per-message TTLs are ignored, because they are not part of a queue's settings.
-    """
+    """Return why a queue could dead-letter messages. Per-message TTLs are ignored, as they aren't queue settings."""
 
     def get_setting(name: str) -> Any:
         return get_effective_value(name, arguments, policy, queue_type, version)
@@ -81,7 +78,6 @@ def list_possible_dead_letter_reasons(
 def has_at_least_once_dead_lettering(
     arguments: Mapping[str, Any], policy: Mapping[str, Any], queue_type: str | None
 ) -> bool:
-    """Return whether a queue uses at-least-once dead-lettering."""
     return (
         queue_type == "quorum"
         and get_effective_value("dead-letter-strategy", arguments, policy, queue_type) == "at-least-once"

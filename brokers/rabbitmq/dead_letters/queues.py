@@ -43,10 +43,9 @@ NAMED = 20
 
 @dataclass(frozen=True, slots=True)
 class SourceQueues:
-    """A summary of the queues that send their dead letters to the same queue.
+    """A summary of the `count` queues that send their dead letters to the same queue.
 
-    `names` holds the first few queue names in alphabetical order, and `count` is the total number of queues. `reasons`
-    lists why these queues could dead-letter a message, given their settings.
+    `names` has the first few in alphabetical order. `reasons` lists why their settings could dead-letter a message.
     """
 
     names: tuple[str, ...]
@@ -85,8 +84,7 @@ def get_dead_letter_settings(
 ) -> DeadLetterSettings:
     """Return a queue's effective dead-letter settings from its arguments and its policy definition.
 
-    Queue arguments override the policy one setting at a time. For example, the exchange can come from an argument and
-    the routing key from the policy.
+    Arguments override the policy one setting at a time, so the exchange and the routing key can have different sources.
     """
     exchange = arguments.get("x-dead-letter-exchange", policy.get("dead-letter-exchange"))
     key = arguments.get("x-dead-letter-routing-key", policy.get("dead-letter-routing-key"))
@@ -118,7 +116,6 @@ def find_dead_letter_routes(
 
 
 def is_named_like_dead_letter_queue(name: str) -> bool:
-    """Return whether a queue name follows a common naming convention for dead-letter queues."""
     return _NAMED_LIKE.search(name) is not None
 
 
@@ -242,10 +239,7 @@ class _DeadLetterSearch:
         return DeadLetterRoutes(by_target, frozenset(self.certain), complete, problems, others, targets)
 
     def _find_dlqs_fed_by_publishers(self, sources: Mapping[str, set[str]]) -> set[str]:
-        """Return the queues that receive both dead letters and normally published messages.
-
-        Queues that are named like dead-letter queues are left out.
-        """
+        """Return the queues that also receive ordinary messages, unless they are named like dead-letter queues."""
         candidates = {name for name in sources if not is_named_like_dead_letter_queue(name)}
         others = self.ways.queues.keys() - sources.keys() - self.certain if candidates else ()
         work = {name for name in others if not is_named_like_dead_letter_queue(name)}
@@ -343,10 +337,7 @@ def _list_first_queue_names(steps: frozenset[Step]) -> tuple[str, ...]:
 
 
 def _has_short_ttl(queue: DeadLetterSettings) -> bool:
-    """Return whether a queue has a TTL that could be a retry delay.
-
-    The TTL must be shorter than a day. A TTL whose value is unknown also counts.
-    """
+    """Return whether a queue has a TTL that could be a retry delay: shorter than a day, or of unknown length."""
     return queue.expires and (queue.ttl_ms is None or queue.ttl_ms < DAY_MS)
 
 

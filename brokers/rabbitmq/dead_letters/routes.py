@@ -73,10 +73,7 @@ class DeadLetterRouter:
         return queue.exchange is not None and queue.exchange in self._router
 
     def get_routing_keys(self, queue: DeadLetterSettings) -> frozenset[Key]:
-        """Return the routing keys that a queue's messages may have.
-
-        These are the keys of the queue's bindings. If it has no bindings, the only possible key is the queue's name.
-        """
+        """Return the keys that a queue's messages may have: those of its bindings or, if it has none, its name."""
         if self._bound is None:
             self._bound = self._router.get_binding_keys_by_queue(self._budget)
         keys = frozenset(self._bound.get(queue.name, ()))
@@ -97,10 +94,7 @@ class DeadLetterRouter:
         return self._first[queue.name]
 
     def get_dead_letter_exchange_and_key(self, step: Step) -> Way | None:
-        """Return the exchange and routing key that a message would be dead-lettered with, if any.
-
-        `step` holds the message's current queue and routing key.
-        """
+        """Return the exchange and routing key that a message would be dead-lettered with, if any."""
         name, key = step
         queue = self.queues[name]
         if queue.exchange is None:
@@ -108,10 +102,7 @@ class DeadLetterRouter:
         return queue.exchange, build_literal_routing_key(queue.key) if queue.key is not None else key
 
     def find_destinations(self, way: Way | None) -> frozenset[Step]:
-        """Return a (queue name, routing key) pair for each queue that receives a message.
-
-        `way` holds the exchange and routing key that the message is sent with.
-        """
+        """Return each queue that receives a message sent this way, with the routing key that it has there."""
         if way is None:
             return frozenset()
         steps = self._reached.get(way)

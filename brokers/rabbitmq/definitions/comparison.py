@@ -129,11 +129,9 @@ class Comparison:
 
     @property
     def unchanged_count(self) -> int:
-        """The number of objects that are the same in the file and on the broker."""
         return len(self.matching)
 
     def filter_by_status(self, *statuses: Status) -> list[Difference]:
-        """Return the differences that have one of the given statuses."""
         return [difference for difference in self.differences if difference.status in statuses]
 
     def omit_permanent_policies(self) -> Comparison:
@@ -143,7 +141,6 @@ class Comparison:
 
     @property
     def unimportable_entries(self) -> list[SkippedEntry]:
-        """The entries in the file that can't be imported."""
         return [entry for entry in self.left_out if entry.problem]
 
 
@@ -224,7 +221,6 @@ class _Comparer:
         self.result.left_out.append(SkippedEntry(self.file.describe_record(section, record), reason, problem))
 
     def _predict_record_after_import(self, section: Section, record: Record, current: Record | None) -> Record:
-        """Predict how a record from the file will look on the broker after it has been imported."""
         if section is VHOSTS:
             expected = self._predict_vhost_after_import(record, current)
             self.default_types[record["name"]] = get_vhost_settings(expected).get("default_queue_type")
@@ -270,7 +266,6 @@ class _Comparer:
         return {"name": record["name"], "metadata": settings}
 
     def _get_skip_reason(self, section: Section, record: Record) -> str:
-        """Return the reason why a record should be left out of the import, or "" if there is none."""
         name = record.get("name", "")
         if section.immutable and (not name or name.startswith(_RESERVED)):
             return "This name is reserved. RabbitMQ’s own import also skips it."
@@ -302,10 +297,7 @@ class _Comparer:
         return ""
 
     def _find_missing_dependency(self, section: Section, record: Record) -> str:
-        """Return the name of a missing object that the record depends on, such as a binding's queue.
-
-        Return "" if all dependencies already exist or will be created by the import.
-        """
+        """Name a dependency, such as a binding's queue, that neither exists nor is being imported. Otherwise ""."""
         needs: list[tuple[Section, tuple[str, ...]]] = [(VHOSTS, (record["vhost"],))] if "vhost" in record else []
         if section in (PERMISSIONS, TOPIC_PERMISSIONS):
             needs.append((USERS, (record["user"],)))
@@ -337,10 +329,7 @@ class _Comparer:
                 yield Difference(Status.EXTRA, section, None, record)
 
     def _is_built_in(self, section: Section, record: Record) -> bool:
-        """Return whether an object is managed by RabbitMQ or Warren itself.
-
-        Such objects aren't reported as differences when they are missing from a definitions file.
-        """
+        """Return whether RabbitMQ or Warren manages an object, so that its absence from a file is no difference."""
         name = record.get("name", "")
         if section is VHOSTS:
             return bool(name == "/")

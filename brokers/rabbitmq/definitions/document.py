@@ -91,10 +91,7 @@ class Definitions:
     omits_password: dict[str, bool] = field(default_factory=dict)
 
     def describe_record(self, section: Section, record: Mapping[str, Any]) -> str:
-        """Return a label for a record, such as `queue orders`.
-
-        The label also names the vhost if the definitions cover a whole broker.
-        """
+        """Return a label such as `queue orders`, with the vhost if the definitions cover a whole broker."""
         where = f" in {record['vhost']}" if self.vhost is None and isinstance(record.get("vhost"), str) else ""
         return truncate_as_single_line(f"{section.label} {section.get_display_name(record)}{where}", 800)
 

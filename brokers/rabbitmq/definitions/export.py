@@ -24,8 +24,7 @@ _VHOST_COLUMNS: Final = "name,metadata,default_queue_type"
 def export_definitions(client: Client, vhost: str | None) -> dict[str, Any]:
     """Return the definitions of a vhost, or of the whole broker if `vhost` is None. Raises BrokerError.
 
-    The result is in RabbitMQ's standard definitions format. Its lists are sorted, so that exporting the same
-    definitions twice produces identical files.
+    The result is in RabbitMQ's format. Its lists are sorted, so that the same definitions give identical files.
     """
     scope = [] if vhost is None else [vhost]
     vhosts = _fetch_json(client, ["vhosts"], list[Record | list[Any]], columns=_VHOST_COLUMNS, disable_stats="true")
@@ -79,10 +78,7 @@ def _fetch_json(client: Client, segments: list[str], shape: Any, **query: str) -
 
 
 def _add_internal_exchanges(document: dict[str, Any], exchanges: list[Record], vhost: str | None) -> None:
-    """Add internal exchanges to a definitions export.
-
-    RabbitMQ has left them out of its own export since versions 4.2.9 and 4.3.3.
-    """
+    """RabbitMQ has left internal exchanges out of its own export since 4.2.9 and 4.3.3."""
     exported = document.setdefault("exchanges", [])
     present = {(row.get("vhost", vhost), row.get("name")) for row in exported}
     vhosts = {row.get("name") for row in document.get("vhosts", ())} | {vhost}
@@ -97,10 +93,7 @@ def _add_internal_exchanges(document: dict[str, Any], exchanges: list[Record], v
 
 
 def _add_vhost_settings(document: dict[str, Any], live: Mapping[str, Record], vhost: str | None) -> None:
-    """Add the vhost settings that are missing from RabbitMQ's own definitions export.
-
-    Versions before 3.13 omit the vhost's metadata.
-    """
+    """Before 3.13, RabbitMQ's own export omits a vhost's metadata."""
     for record in document.get("vhosts", ()) if vhost is None else [document]:
         row = live.get(vhost or record.get("name", ""), {})
         if not record.get("metadata") and isinstance(row.get("metadata"), dict):
@@ -108,10 +101,7 @@ def _add_vhost_settings(document: dict[str, Any], live: Mapping[str, Record], vh
 
 
 def _add_explicit_queue_types(document: dict[str, Any], live: Mapping[str, Record], vhost: str | None) -> None:
-    """Set `x-queue-type` on each exported queue whose type isn't the default type of its vhost.
-
-    Without this argument, importing the file would create the queue with the wrong type.
-    """
+    """Without `x-queue-type`, an import would give each queue its vhost's default type, which may be wrong."""
     for queue in document.get("queues", ()):
         arguments = queue.get("arguments") or {}
         actual = normalize_queue_type(queue.get("type")) or "classic"
@@ -121,10 +111,7 @@ def _add_explicit_queue_types(document: dict[str, Any], live: Mapping[str, Recor
 
 
 def _remove_exclusive_queue_bindings(document: dict[str, Any]) -> None:
-    """Remove the bindings of exclusive queues from a definitions export.
-
-    RabbitMQ doesn't export exclusive queues, so importing their bindings would fail.
-    """
+    """RabbitMQ doesn't export exclusive queues, so importing their bindings would fail."""
     queues = {(row.get("vhost"), row.get("name")) for row in document.get("queues", ())}
     document["bindings"] = [
         row

@@ -37,11 +37,7 @@ _CHUNK_BYTES: Final = 2_000_000
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """One API call of a definitions import.
-
-    The call normally imports several objects of the same kind. If `step` is set, it performs that single operation
-    instead, such as a deletion.
-    """
+    """One API call, which imports several objects of the same kind or, if `step` is set, runs that operation."""
 
     differences: tuple[Difference, ...]
     step: Step | None = None
@@ -53,15 +49,13 @@ class Batch:
         return f"{first.section.label} {first.name}" if count == 1 else f"{count:,} {first.section.plural_label}"
 
     def build_undo_steps(self) -> list[Step]:
-        """Return the operations that undo this part of the import."""
         return [step for difference in reversed(self.differences) for step in _build_undo_operations(difference)]
 
 
 def plan_import(differences: Sequence[Difference]) -> list[Batch]:
-    """Return the API calls for a definitions import, in the order in which they must run.
+    """Return an import's API calls in the order in which they must run.
 
-    Creations and updates come first, followed by deletions. Dependent objects are deleted first, such as a binding
-    before its queue.
+    Deletions come last, and start with dependent objects, such as a binding before its queue.
     """
     writes = [difference for difference in differences if difference.record is not None]
     routes = _find_dead_letter_routes(writes)
@@ -125,7 +119,6 @@ def plan_user_restore(read: Read, user: Record) -> list[Step]:
 
 
 def describe_what_undo_restores(differences: Sequence[Difference]) -> str:
-    """Return a description of what undoing an import does and doesn't restore."""
     details = ["Undo restores the previous definitions, but not deleted messages."]
     if any(difference.section is VHOSTS and difference.status is Status.NEW for difference in differences):
         details.append("New vhosts are not deleted.")

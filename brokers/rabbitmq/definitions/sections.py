@@ -47,7 +47,6 @@ class Section:
 
     @property
     def plural_label(self) -> str:
-        """The plural display name."""
         return self.name.replace("_", " ")
 
     def get_record_identity(self, record: Record) -> Identity:
@@ -59,8 +58,7 @@ class Section:
     def normalize_record(self, record: Mapping[str, Any]) -> Record:
         """Return a record with defaults filled in and unknown keys removed. Raises InvalidRecordError.
 
-        Without the defaults, RabbitMQ 4.0 and earlier would either store `undefined` for a missing key or fail with
-        HTTP 500.
+        For a missing key, RabbitMQ 4.0 and earlier would either store `undefined` or fail with HTTP 500.
         """
         complete = {key: record[key] for key in self.optional if record.get(key) is not None}
         for key, expected in (dict.fromkeys(self.keys, str) | dict(self.required)).items():
@@ -88,10 +86,7 @@ class Section:
 
 
 def to_canonical_json(value: Any) -> str:
-    """Serialize a value to JSON in a canonical form, so that equal values produce the same string.
-
-    An empty list is written as `{}`, because RabbitMQ treats `[]` and `{}` as the same value.
-    """
+    """Return JSON that is the same for equal values. `[]` becomes `{}`, because RabbitMQ treats them as equal."""
     return json.dumps(_convert_empty_lists_to_dicts(value), sort_keys=True, ensure_ascii=False)
 
 

@@ -50,10 +50,7 @@ def get_vhost_tags(record: Record) -> list[str]:
 
 
 def get_vhost_settings(record: Record) -> dict[str, Any]:
-    """Return the settings in a vhost's record.
-
-    The result includes the description and tags even if they are empty, because an import always overwrites them.
-    """
+    """The description and tags are included even if they are empty, because an import always overwrites them."""
     metadata = record["metadata"]
     optional = {
         "default_queue_type": normalize_queue_type(metadata.get("default_queue_type")),
@@ -68,10 +65,7 @@ def get_vhost_settings(record: Record) -> dict[str, Any]:
 
 
 def flatten_settings(section: Section, record: Record) -> dict[str, Any]:
-    """Return an object's settings as a flat dict.
-
-    Passwords and identifying fields, such as the name, are excluded.
-    """
+    """Return an object's settings as a flat dict, without passwords and identifying fields such as the name."""
     if section is USERS:
         return {"tags": sorted(set(record["tags"])), **record["limits"]}
     if section is VHOSTS:
@@ -122,7 +116,6 @@ def diff_records(section: Section, old: Record, new: Record) -> tuple[Change, ..
 
 
 def list_non_default_settings(section: Section, record: Record) -> tuple[Change, ...]:
-    """Return a Change for each setting of a new object that differs from the default."""
     settings = flatten_settings(section, record)
     defaults = {**section.defaults, QUEUE_TYPE: "classic", "protected_from_deletion": False}
     if section in (USERS, VHOSTS):
@@ -147,10 +140,7 @@ def _format_setting(key: str, settings: Mapping[str, Any]) -> str:
 
 
 def _can_display_without_quotes(value: str) -> bool:
-    """Return whether a string is unambiguous when displayed without quotes.
-
-    For example, the string "100" needs quotes because it would look like a number.
-    """
+    """For example, the string "100" needs quotes because it would look like a number."""
     return value == value.strip() and re.fullmatch(r"|true|false|null|none|[-\d.]+", value) is None
 
 

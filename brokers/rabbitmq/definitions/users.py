@@ -63,10 +63,7 @@ def keep_password(user: Record, current: Record) -> Record:
 
 
 def has_password(user: Record) -> bool:
-    """Return whether a user has a non-empty password.
-
-    Checking that a hash exists isn't enough, because RabbitMQ 3.10 also stores a hash for an empty password.
-    """
+    """Return whether a user has a non-empty password. RabbitMQ 3.10 also stores a hash for an empty one."""
     return not _is_correct_password("", user)
 
 

@@ -43,11 +43,7 @@ def build_access_error(url: str, reason: str, endpoint: Endpoint) -> ResponseErr
 
 
 def build_permission_hint(url: str, endpoint: Endpoint) -> str:
-    """Return a sentence for a 404 error that suggests checking the user's vhost permissions.
-
-    RabbitMQ 4.3 responds with 404 not only for a missing object, but also if the user has no permissions in the vhost.
-    Return an empty string if the hint doesn't apply to this URL.
-    """
+    """Return a sentence for a 404, or "". RabbitMQ 4.3 also sends 404 if the user has no permissions in the vhost."""
     collection, rest = _split_api_path(url, endpoint)
     if not rest or collection not in {"queues", "exchanges", "bindings", *_SETTINGS}:
         return ""
@@ -62,10 +58,7 @@ def _split_api_path(url: str, endpoint: Endpoint) -> tuple[str, list[str]]:
 
 
 def _describe_required_permissions(collection: str, rest: list[str]) -> tuple[str, str]:
-    """Describe the object that an API request accesses and the permissions that the request requires.
-
-    `collection` is the resource type, such as `queues`. `rest` holds the URL's path segments after the vhost.
-    """
+    """Return the object that a request accesses and the permissions it requires. `rest` is the path after the vhost."""
     match collection, rest:
         case "queues", [name, "contents" | "get"]:
             return f"queue {quote_name(name)}", "the read permission"

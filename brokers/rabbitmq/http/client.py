@@ -26,10 +26,7 @@ _TOKEN_LIMITS = Limits(connect=3.0, read=5.0, total=6.0, max_bytes=1 << 20)
 
 @dataclass(frozen=True, slots=True)
 class BrokerResponse:
-    """An HTTP response.
-
-    `seconds` is the time until the last byte was read. `wire_bytes` is the body's size before decompression.
-    """
+    """An HTTP response. `seconds` is the time until the last byte, and `wire_bytes` the size before decompression."""
 
     status: int
     body: bytes = field(repr=False)
@@ -47,10 +44,7 @@ class BrokerResponse:
 
 @dataclass(frozen=True, slots=True)
 class RequestStats:
-    """The path, duration and response size of one HTTP request.
-
-    `body_size` is the decompressed size, and `wire_bytes` is the size as transferred.
-    """
+    """One request's path, duration and response size: `bytes` after decompression, and `wire_bytes` before."""
 
     what: str
     seconds: float
@@ -96,7 +90,6 @@ class Client:
         return self._signed_in(url) if callable(self._signed_in) else self._signed_in
 
     def close(self) -> None:
-        """Close the pooled connections."""
         self._session.close()
 
     def get(
@@ -122,11 +115,7 @@ class Client:
         packed: bool = True,
         headers: Mapping[str, str] | None = None,
     ) -> BrokerResponse:
-        """Send an HTTP request, optionally with a JSON body and extra headers.
-
-        For methods other than GET, redirects aren't followed and the request isn't retried if the connection was
-        closed.
-        """
+        """Send a request, optionally with a JSON body and extra headers. Only a GET is redirected or retried."""
         limits = limits or self.limits
         sent = {"Accept": accept, "Accept-Encoding": "gzip" if packed else "identity"}
         if body is not None:

@@ -21,10 +21,7 @@ _RESET = (ConnectionResetError, BrokenPipeError, ConnectionAbortedError)
 
 
 def translate_network_error(error: BaseException, url: str, seconds: float) -> BrokerError:
-    """Convert a network exception to a BrokerError with a user-friendly message.
-
-    `seconds` is how long the request to `url` ran before it failed.
-    """
+    """Convert a network exception to a BrokerError. `seconds` is how long the request ran before it failed."""
     address = format_host_port(url)
     causes = list(_iter_causes(error))
     own = next((cause for cause in causes if isinstance(cause, BrokerError)), None)
@@ -46,7 +43,6 @@ def is_connection_reset(error: BaseException) -> bool:
 
 
 def is_certificate_error(error: BaseException) -> bool:
-    """Return whether the server's certificate could not be verified."""
     return any(isinstance(cause, ssl.SSLCertVerificationError) for cause in _iter_causes(error))
 
 

@@ -36,18 +36,12 @@ _REMEDIES: Final = {
 
 
 class TokenError(UnreachableError):
-    """Warren couldn't get a token from the OAuth 2 provider.
-
-    The broker request that needed the token was not sent, so it is safe to retry.
-    """
+    """The OAuth 2 provider issued no token. The broker request that needed it was not sent, so is safe to retry."""
 
 
 @dataclass(frozen=True, slots=True)
 class OAuthClient:
-    """The settings of an OAuth 2 client.
-
-    `parameters` holds extra parameters for the token request, as one `name=value` pair per line.
-    """
+    """An OAuth 2 client. `parameters` has extra parameters for the token request, one `name=value` per line."""
 
     url: str
     client_id: str
@@ -74,8 +68,7 @@ def parse_token_request_parameters(text: str) -> list[tuple[str, str]]:
 def request_token(client: OAuthClient, post: Post) -> Token:
     """Request an access token from the OAuth 2 provider. Raises TokenError.
 
-    The client credentials are first sent with HTTP Basic authentication. If the provider rejects that request, they are
-    sent again in the form body.
+    The credentials are sent with HTTP Basic authentication first and, if that is rejected, again in the form body.
     """
     form = [("grant_type", "client_credentials"), *parse_token_request_parameters(client.parameters)]
     if client.scope:

@@ -127,7 +127,6 @@ def build_name_unusable_in_url_error(name: str, endpoint: Endpoint) -> ResponseE
 
 
 def build_encoded_slash_error(endpoint: Endpoint, *, refused: bool = False) -> ResponseError:
-    """Return the error for a proxy that decodes or rejects %2F in URLs."""
     does = "rejects URLs that contain %2F" if refused else "decodes %2F in URLs"
     return ResponseError(
         ErrorKind.SLASHES_CHANGED,
@@ -148,7 +147,6 @@ def translate_decode_errors(answer: BrokerResponse, endpoint: Endpoint) -> Itera
 
 
 def build_malformed_response_error(answer: BrokerResponse, error: Exception, endpoint: Endpoint) -> ResponseError:
-    """Return the error for a response body that is not the expected JSON."""
     where = format_host_port(answer.url)
     if isinstance(error, MalformedError) and error.truncated and answer.body.strip():
         return ResponseError(
@@ -173,10 +171,7 @@ def build_malformed_response_error(answer: BrokerResponse, error: Exception, end
 
 
 def extract_error_reason(answer: BrokerResponse, endpoint: Endpoint) -> str:
-    """Return the broker's error message from a response, or "" if there is none.
-
-    The message is truncated, and secrets are removed.
-    """
+    """Return the broker's error message, truncated and without secrets, or "" if the response has none."""
     try:
         body = decode_object(answer.body, ErrorBody)
     except MalformedError:
@@ -237,10 +232,7 @@ def _format_reason_suffix(reason: str, *boring: str) -> str:
 
 
 def describe_unexpected_response(answer: BrokerResponse, endpoint: Endpoint) -> str:
-    """Describe an unexpected response, to complete an error message that begins with "It responded".
-
-    For example, the result can be "with an empty body".
-    """
+    """Complete an error message that begins with "It responded", for example with "with an empty body"."""
     title = _TITLE.search(answer.body[:4096])
     if title is not None:
         text = endpoint.redact_secrets(title[1].decode("utf-8", "replace"))

@@ -85,7 +85,6 @@ def _build_invalid_pem_error(what: str, error: Exception) -> BadEndpointError:
 
 
 def translate_ssl_error(error: ssl.SSLError, address: str) -> TLSError:
-    """Convert an SSLError to a user-friendly TLSError."""
     text = f"{getattr(error, 'reason', '') or ''} {error}".lower().replace("_", " ")
     verify = truncate_as_single_line(str(getattr(error, "verify_message", "") or ""), 160)
     if isinstance(error, ssl.SSLCertVerificationError):

@@ -32,10 +32,7 @@ class Token:
 
 
 class TokenCache:
-    """A thread-safe cache for one OAuth 2 access token.
-
-    Renewal runs in the background, so a slow provider causes no delay while the token is still valid.
-    """
+    """A thread-safe token cache. While the token is valid, renewal runs in the background and blocks nobody."""
 
     def __init__(self, fetch: Callable[[], Token]) -> None:
         # Use the wall clock, because the monotonic clock stops while a machine is suspended.

@@ -17,11 +17,9 @@ def diagnose_wrong_protocol(start: bytes, address: str) -> ResponseError | TLSEr
 
 
 def build_tls_expected_error(address: str) -> TLSError:
-    """Return the error for an http:// URL whose port expects TLS."""
     return TLSError(ErrorKind.TLS_EXPECTED, f"{address} expects TLS.", "Use https:// in the URL.")
 
 
 def build_prometheus_port_error(address: str, node: str) -> ResponseError:
-    """Return the error for a management URL that points to a Prometheus port."""
     detail = f"{address} is the Prometheus port of {truncate_as_single_line(node, 80)}, not the management API."
     return ResponseError(ErrorKind.NOT_RABBITMQ, detail, _ENTER)

@@ -46,7 +46,6 @@ class BaseManagement:
         self.close()
 
     def close(self) -> None:
-        """Close the pooled connections."""
         self.client.close()
 
     def list_vhosts(self) -> list[Vhost]:
@@ -123,10 +122,7 @@ class BaseManagement:
         raise response_errors.build_status_error(answer, self.endpoint, missing_tag=tag, root=root)
 
     def _diagnose_vhost_error(self, answer: BrokerResponse, vhost: str, what: str) -> ResponseError:
-        """Find the cause of a 401 or 404 response, and return the matching error.
-
-        The cause can be invalid credentials, a missing object or vhost, or a lack of permissions in the vhost.
-        """
+        """Explain a 401 or 404: invalid credentials, a missing object or vhost, or no permissions in the vhost."""
         whoami = self.get(["whoami"])
         if whoami.status != 200:
             return response_errors.build_status_error(whoami, self.endpoint, missing_tag="management", root=True)

@@ -13,10 +13,7 @@ class ConnectionRef(ApiStruct, frozen=True, kw_only=True):
 
 
 class Rate(ApiStruct, frozen=True, kw_only=True):
-    """How fast a counter is increasing, per second.
-
-    `rate` is the current rate, and `avg_rate` is the average over the period requested from the API.
-    """
+    """A counter's increase per second: `rate` is current, and `avg_rate` averages the period requested from the API."""
 
     rate: float | None = None
     avg_rate: float | None = None
@@ -33,8 +30,6 @@ def get_average_rate(*details: Rate | list[Any] | None) -> float:
 
 
 class ChannelStats(ApiStruct, frozen=True, kw_only=True):
-    """A channel's message counters and rates."""
-
     publish: Count | None = None
     deliver_get: Count | None = None
     publish_details: Rate | list[Any] | None = None
@@ -68,20 +63,14 @@ class ChannelStats(ApiStruct, frozen=True, kw_only=True):
 
 
 class ExchangePublishes(ApiStruct, frozen=True, kw_only=True):
-    """A channel's publish statistics for one exchange.
-
-    RabbitMQ reports these only if its `rates_mode` is `detailed`.
-    """
+    """A channel's publish statistics for one exchange. RabbitMQ reports them only if `rates_mode` is `detailed`."""
 
     exchange: Exchange = Exchange()
     stats: ChannelStats = ChannelStats()
 
 
 class ChannelInfo(ApiStruct, frozen=True, kw_only=True):
-    """A channel in the management API.
-
-    A `prefetch_count` of 0 means unlimited. Statistics are missing until the channel first emits them.
-    """
+    """A `prefetch_count` of 0 means unlimited. Statistics are missing until the channel first emits them."""
 
     name: str = ""
     number: int | None = None
@@ -106,7 +95,6 @@ class ChannelInfo(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def stats(self) -> ChannelStats:
-        """The channel's message statistics. All values are None if the broker reports none."""
         return self.message_stats if isinstance(self.message_stats, ChannelStats) else ChannelStats()
 
     @property
@@ -127,8 +115,6 @@ class SessionInfo(ApiStruct, frozen=True, kw_only=True):
 
 
 class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
-    """A client connection in the management API."""
-
     name: str = ""
     vhost: str = ""
     user_provided_name: str | None = None
@@ -161,7 +147,6 @@ class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def client_provided_name(self) -> str:
-        """The connection name that the client provided, or an empty string."""
         name = self.client_properties.get("connection_name") if isinstance(self.client_properties, dict) else None
         return self.user_provided_name or (name if isinstance(name, str) else "")
 

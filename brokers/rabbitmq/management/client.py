@@ -86,10 +86,7 @@ class Management(BaseManagement):
         return self._fetch_object(["whoami"], Whoami, root=True)
 
     def fetch_overview(self) -> Overview:
-        """Return the broker's version, listeners and totals.
-
-        Listeners are included only if the user has the monitoring tag.
-        """
+        """Return the broker's version and totals and, if the user has the monitoring tag, its listeners."""
         return self._fetch_object(["overview"], Overview, root=True)
 
     def list_nodes(self) -> list[Node]:
@@ -110,10 +107,7 @@ class Management(BaseManagement):
         return None
 
     def fetch_node(self, name: str) -> NodeDetail:
-        """Return a node's details, including its memory breakdown.
-
-        This is expensive, because the node has to scan all of its Erlang processes.
-        """
+        """Return a node's details and memory breakdown. This is expensive: the node scans all Erlang processes."""
         return self._fetch_object(["nodes", name], NodeDetail, {"memory": "true"})
 
     def list_auth_attempts(self, node: str) -> list[AuthAttempts]:
@@ -121,10 +115,7 @@ class Management(BaseManagement):
         return self._fetch_list(["auth", "attempts", node], AuthAttempts, tag="monitoring")
 
     def run_health_check(self, address: str) -> HealthCheck | None:
-        """Run a health check on whichever node handles the request.
-
-        Return None if the node's RabbitMQ version doesn't support the check.
-        """
+        """Run a health check on whichever node answers. Return None if its version doesn't support the check."""
         answer = self.get(["health", "checks", *address.split("/")])
         if answer.status in NO_SUCH_ADDRESS:
             return None
@@ -172,12 +163,10 @@ class Management(BaseManagement):
     # --- queues
 
     def list_queues(self, vhost: str | None = None, *, columns: str | None = QUEUE_COLUMNS) -> list[Queue]:
-        """Return the queues with their statistics. This request is expensive for the broker.
+        """Return the queues with their statistics, which is expensive. Pass `columns=None` to get all fields.
 
-        Pass `columns=None` to get all fields.
-
-        The queues are fetched in one request if possible, because pagination costs the broker more CPU time. See "Cost
-        to the broker" in benchmarks/README.md.
+        One request is used if possible, because pagination costs the broker more CPU time. See "Cost to the broker" in
+        benchmarks/README.md.
         """
         return self._fetch_queue_list(vhost, UNCACHED | ({"columns": columns} if columns else {}))
 
@@ -232,10 +221,7 @@ class Management(BaseManagement):
         return self._fetch_list(["consumers"], Consumer, {"columns": columns})
 
     def list_channels(self) -> list[ChannelInfo]:
-        """Return the channels with their publish statistics.
-
-        The monitoring tag is required to see other users' channels.
-        """
+        """Return the channels with their publish statistics. Other users' channels require the monitoring tag."""
         return self._fetch_list(["channels"], ChannelInfo, UNCACHED | {"columns": _CHANNEL_COLUMNS})
 
     def list_channel_activity(self, vhost: str) -> list[ChannelInfo]:
@@ -296,34 +282,22 @@ class Management(BaseManagement):
         return self._fetch_list(["channels"], ChannelInfo, {"columns": _CLIENT_CHANNEL_COLUMNS})
 
     def fetch_connection(self, name: str) -> ConnectionInfo:
-        """Return the connection with the given name. Raises NotFoundError.
-
-        A name looks like `10.0.0.5:51234 -> 10.0.0.1:5672`.
-        """
+        """Return a connection by its name, such as `10.0.0.5:51234 -> 10.0.0.1:5672`. Raises NotFoundError."""
         return self._fetch_object(["connections", name], ConnectionInfo, what=f"connection {name!r}")
 
     def list_stream_consumers(self) -> list[StreamConsumer]:
-        """Return all consumers that use the stream protocol.
-
-        Raises ResponseError if the rabbitmq_stream_management plugin is not enabled.
-        """
+        """Return the stream protocol's consumers. Raises ResponseError without rabbitmq_stream_management."""
         return self._fetch_list(["stream", "consumers"], StreamConsumer)
 
     def list_stream_publishers(self, vhost: str, name: str) -> list[StreamPublisher]:
-        """Return the publishers that write to a stream over the stream protocol.
-
-        Requires the rabbitmq_stream_management plugin.
-        """
+        """Return a stream's publishers that use the stream protocol. Requires rabbitmq_stream_management."""
         return self._fetch_list(["stream", "publishers", vhost, name], StreamPublisher)
 
     def list_all_stream_publishers(self) -> list[StreamPublisher]:
         return self._fetch_list(["stream", "publishers"], StreamPublisher)
 
     def list_shovels(self) -> list[ShovelInfo]:
-        """Return the running and failed shovels.
-
-        Raises NotFoundError if the rabbitmq_shovel_management plugin is not enabled.
-        """
+        """Return the running and failed shovels. Raises NotFoundError without rabbitmq_shovel_management."""
         return self._fetch_list(["shovels"], ShovelInfo, tag="monitoring")
 
     def list_declared_shovels(self) -> list[ShovelParameter]:
@@ -331,10 +305,7 @@ class Management(BaseManagement):
         return self._fetch_list(["parameters", "shovel"], ShovelParameter, tag="policymaker")
 
     def list_federation_links(self) -> list[FederationLinkInfo]:
-        """Return the federation links.
-
-        Raises NotFoundError if the rabbitmq_federation_management plugin is not enabled.
-        """
+        """Raises NotFoundError if the rabbitmq_federation_management plugin is not enabled."""
         return self._fetch_list(["federation-links"], FederationLinkInfo, tag="monitoring")
 
     def fetch_exchange(self, vhost: str, name: str) -> Exchange:
@@ -398,10 +369,7 @@ def _get_vhost_segments(vhost: str | None) -> list[str]:
 
 
 def _decode_queue_page(body: bytes) -> tuple[list[Queue], int]:
-    """Decode one page of queues, and return the queues and the total number of pages.
-
-    If the server ignores pagination and returns a plain list, the number of pages is 1.
-    """
+    """Return one page's queues and the number of pages, which is 1 if the server ignores pagination."""
     if body.lstrip()[:1] == b"[":
         return decode_list(body, Queue), 1
     head = decode_object(body, Page)

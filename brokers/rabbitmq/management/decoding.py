@@ -19,10 +19,7 @@ _UNFIT = object()
 
 
 class MalformedError(Exception):
-    """A response is not JSON or has the wrong structure.
-
-    `invalid` is true if it is not valid JSON, and `truncated` is true if it ends early.
-    """
+    """A response has the wrong structure. It is `invalid` if it isn't JSON, and `truncated` if it ends early."""
 
     def __init__(self, reason: str, *, truncated: bool = False, invalid: bool = False) -> None:
         super().__init__(reason)
@@ -96,10 +93,7 @@ def _decode_field(raw: msgspec.Raw, kind: Any) -> Any:
 
 @cache
 def _get_nested_struct_types(kind: Any) -> tuple[type[ApiStruct] | None, type[ApiStruct] | None]:
-    """Return the struct types that a type annotation allows, as (direct type, list item type).
-
-    For example, `A | list[B]` gives (A, B). Either item is None if the annotation has no such type.
-    """
+    """Return (A, B) for an annotation such as `A | list[B]`. Either is None if there is no such struct type."""
     kinds = getattr(kind, "__args__", ())
     lists = [inside for member in kinds if getattr(member, "__origin__", None) is list for inside in member.__args__]
     return _find_struct_type(kinds), _find_struct_type(lists)

@@ -69,10 +69,7 @@ class Link:
 
     @property
     def local_queue_or_exchange(self) -> tuple[str, str] | None:
-        """The queue or exchange at the local end of the link, as (kind, name).
-
-        This is the source if both ends are in the link's vhost, and None if neither is.
-        """
+        """The kind and name of the end that is in the link's vhost: the source if both are, and None if neither is."""
         return self.begins or self.ends
 
 
@@ -196,7 +193,6 @@ def _get_declared_uri(value: dict[str, Any], side: str) -> str:
 
 
 def build_federation_links(statuses: Iterable[FederationLinkInfo]) -> list[Link]:
-    """Return a Link for each federated exchange or queue."""
     return [
         Link(
             kind=LinkKind.FEDERATION,

@@ -40,7 +40,6 @@ class StreamConsumer(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def group(self) -> str:
-        """The consumer's group name, or an empty string if it has none."""
         name = (self.properties or {}).get("name") if isinstance(self.properties, dict) else None
         return name if isinstance(name, str) else ""
 
@@ -57,5 +56,4 @@ class StreamPublisher(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def user(self) -> str:
-        """The connection's user, or an empty string if unknown."""
         return str(self.connection_details.get("user") or "") if isinstance(self.connection_details, dict) else ""

@@ -132,22 +132,18 @@ class Overview(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def totals(self) -> ObjectTotals:
-        """The object totals. All values are None if the broker reports none."""
         return self.object_totals if isinstance(self.object_totals, ObjectTotals) else ObjectTotals()
 
     @property
     def message_totals(self) -> QueueTotals:
-        """The message totals. All values are None if the broker reports none."""
         return self.queue_totals if isinstance(self.queue_totals, QueueTotals) else QueueTotals()
 
     @property
     def churn(self) -> ChurnRates:
-        """The churn counters. All values are None if the broker reports none."""
         return self.churn_rates if isinstance(self.churn_rates, ChurnRates) else ChurnRates()
 
     @property
     def stats(self) -> MessageStats:
-        """The message statistics. All values are None if the broker reports none."""
         return _normalize_stats(self.message_stats)
 
 
@@ -159,10 +155,7 @@ class Application(ApiStruct, frozen=True, kw_only=True):
 
 
 class Node(ApiStruct, frozen=True, kw_only=True):
-    """A cluster node. Sizes are in bytes and `uptime` is in milliseconds.
-
-    For a node that is down, only `name` and `running` are set.
-    """
+    """Sizes are in bytes and `uptime` is in milliseconds. A node that is down has only `name` and `running`."""
 
     name: str = ""
     type: str | None = None
@@ -216,13 +209,10 @@ class Vhost(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def stats(self) -> MessageStats:
-        """The message statistics. All values are None if the broker reports none."""
         return _normalize_stats(self.message_stats)
 
 
 class ChannelDetails(ApiStruct, frozen=True, kw_only=True):
-    """Details of a consumer's channel."""
-
     name: str | None = None
     connection_name: str | None = None
     peer_host: str | None = None
@@ -233,8 +223,6 @@ class ChannelDetails(ApiStruct, frozen=True, kw_only=True):
 
 
 class QueueRef(ApiStruct, frozen=True, kw_only=True):
-    """A reference to a queue from another object."""
-
     name: str = ""
     vhost: str = ""
 
@@ -277,15 +265,11 @@ class Consumer(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def channel(self) -> ChannelDetails:
-        """The channel details. All values are None if the broker reports none."""
         return self.channel_details if isinstance(self.channel_details, ChannelDetails) else ChannelDetails()
 
 
 class Queue(ApiStruct, frozen=True, kw_only=True):
-    """A queue as reported by the management API.
-
-    Which fields are set depends on the request, the queue type and whether RabbitMQ has collected statistics yet.
-    """
+    """Which fields are set depends on the request, the queue type and whether RabbitMQ has statistics yet."""
 
     name: str = ""
     vhost: str = ""
@@ -331,7 +315,6 @@ class Queue(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def stats(self) -> MessageStats:
-        """The message statistics. All values are None if the broker reports none."""
         return _normalize_stats(self.message_stats)
 
     @property
@@ -348,11 +331,7 @@ class Queue(ApiStruct, frozen=True, kw_only=True):
 
 
 class Exchange(ApiStruct, frozen=True, kw_only=True):
-    """An exchange as reported by the management API.
-
-    The default exchange has an empty name. `auto_delete` is None if the exchange was imported from a definitions file
-    that omitted this field.
-    """
+    """The default exchange has an empty name. `auto_delete` is None if an imported definitions file omitted it."""
 
     name: str = ""
     vhost: str = ""
@@ -368,7 +347,6 @@ class Exchange(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def stats(self) -> MessageStats:
-        """The message statistics. All values are None if the broker reports none."""
         return _normalize_stats(self.message_stats)
 
     @property
@@ -392,10 +370,7 @@ class Binding(ApiStruct, frozen=True, kw_only=True):
 
 
 class Policy(ApiStruct, frozen=True, kw_only=True):
-    """A policy or operator policy.
-
-    `apply_to` is all, queues, exchanges, classic_queues, quorum_queues or streams.
-    """
+    """A policy or operator policy. `apply_to` is all, queues, exchanges, classic_queues, quorum_queues or streams."""
 
     vhost: str = ""
     name: str = ""
@@ -427,8 +402,6 @@ class Page(ApiStruct, frozen=True, kw_only=True):
 
 
 class ErrorBody(ApiStruct, frozen=True, kw_only=True):
-    """The JSON body of an error response."""
-
     error: str | None = None
     reason: Any = None
 

@@ -10,10 +10,7 @@ from brokers.rabbitmq.management.structs import Exchange, Node, Queue, Vhost
 
 
 def deduplicate_objects[S: (Exchange, Node, Queue, Vhost)](entries: list[S]) -> list[S]:
-    """Return the entries with only one entry for each combination of vhost and name.
-
-    Among duplicates, the most complete entry is kept. If they are equally complete, the last one is kept.
-    """
+    """Keep one entry for each vhost and name: the most complete, and of equally complete ones the last."""
     names = [(getattr(entry, "vhost", ""), entry.name) for entry in entries]
     if len(set(names)) == len(names):
         return entries

@@ -17,16 +17,11 @@ def build_api_url(endpoint: Endpoint, segments: Iterable[str], query: Mapping[st
 
 
 def validate_path_segments(segments: Iterable[str], endpoint: Endpoint) -> None:
-    """Raise ResponseError if a URL path segment is "." or "..".
-
-    RabbitMQ resolves these segments as relative paths even if they are percent-encoded, so the request would reach the
-    wrong resource.
-    """
+    """Raise ResponseError for "." or "..", which RabbitMQ resolves as relative paths even if percent-encoded."""
     for name in segments:
         if name in UNNAMEABLE:
             raise response_errors.build_name_unusable_in_url_error(name, endpoint)
 
 
 def quote_path_segment(name: str) -> str:
-    """Percent-encode every reserved character in a name, for use as one path segment."""
     return quote(name, safe="")

@@ -26,10 +26,7 @@ _FAILS, _FILLS, _READS, _PLACE = "Dead-lettering", "Limits", "Consumers", "Repli
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Argument:
-    """An optional queue argument, such as `x-message-ttl`, and how to present it in a form.
-
-    `choices` lists the allowed values, if they are limited.
-    """
+    """An optional queue argument, such as `x-message-ttl`, and its form field. `choices` limits the values."""
 
     name: str
     label: str

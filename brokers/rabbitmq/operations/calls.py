@@ -57,10 +57,7 @@ def may_have_reached_broker(error: BrokerError) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A management API request that is ready to be sent.
-
-    `record` is the current state of the object being changed. It is None if the object doesn't exist or wasn't fetched.
-    """
+    """A request that is ready to be sent. `record` is the object's current state, or None if missing or not fetched."""
 
     operation: Operation
     values: dict[str, Any]
@@ -158,10 +155,7 @@ class OperationCalls:
             raise
 
     def fetch_current_state(self, operation: Operation, values: Values) -> Record | None:
-        """Fetch the object that an operation is about to change.
-
-        Return None if the object doesn't exist, or if the operation doesn't need its current state.
-        """
+        """Fetch the object that an operation will change. None if it is missing or the operation doesn't need it."""
         if operation.find is not None:
             return operation.find(self.fetch_json, values)
         if not operation.is_delete and not operation.undo:
@@ -180,7 +174,6 @@ class OperationCalls:
         return compute_state_digest(operation, self.fetch_current_state(operation, validate_operation_input(step)))
 
     def fetch_version(self) -> str:
-        """Return the broker's RabbitMQ version."""
         overview = self.fetch_json("overview", disable_stats="true", columns="rabbitmq_version") or {}
         return str(overview.get("rabbitmq_version", ""))
 
@@ -210,10 +203,7 @@ class OperationCalls:
 
 
 def validate_operation_input(step: Step) -> dict[str, Any]:
-    """Validate and return the field values for an operation. Raises InvalidValuesError.
-
-    Operations that edit an object only need values for the fields that change.
-    """
+    """Return the validated field values. An edit needs only the fields that change. Raises InvalidValuesError."""
     operation = OPERATIONS[step.operation]
     if operation.is_edit:
         return operation.validate_partial_input(step.values)

@@ -27,10 +27,7 @@ def fetch_exchange_bindings(read: Read, vhost: str, name: str) -> list[Record]:
 
 
 def find_cascading_deletions(read: Read, kind: str, record: Record) -> Cascade:
-    """Return the objects that RabbitMQ would also delete if the given object were deleted.
-
-    Raises BrokerError.
-    """
+    """Return the objects that RabbitMQ would delete along with the given one. Raises BrokerError."""
     cascade = Cascade()
     if kind not in {"queue", "exchange", "binding"}:
         return cascade

@@ -29,10 +29,7 @@ def omit_unrequested_tracing(document: Record, requested: Container[str]) -> dic
 
 
 def patch_document(operation: Operation, document: Record, values: Values) -> dict[str, Any]:
-    """Return a copy of a request body, updated with the given field values.
-
-    A field whose value is None is removed from the body. Raises InvalidValuesError.
-    """
+    """Return a copy of a request body with the field values, where None removes a field. Raises InvalidValuesError."""
     patched = deepcopy(dict(document))
     elsewhere = operation.path_field_names | (operation.headers or {}).keys()
     for field in operation.fields:
@@ -64,7 +61,6 @@ def _prepare_value_for_saving(field: Field, value: Any, old: Any) -> Any:
 
 
 def get_field_value(field: Field, document: Record) -> Any:
-    """Return a field's value from a JSON request body, or None if the field is missing."""
     value: Any = document
     for key in (field.key or field.name).split("."):
         value = value.get(key) if isinstance(value, Mapping) else None
@@ -79,10 +75,7 @@ def get_settings_without_form_fields(operation: Operation, document: Record) -> 
 
 
 def explain_why_not_restorable(kind: str, record: Record) -> str:
-    """Return the reason why a deleted object can't be recreated through the management API.
-
-    Return "" if it can be recreated.
-    """
+    """Return why the management API can't recreate a deleted object, or "" if it can."""
     if kind == "queue" and record.get("exclusive"):
         return "An exclusive queue belongs to its connection."
     if kind in {"queue", "exchange"} and record.get("name", "").startswith("amq."):

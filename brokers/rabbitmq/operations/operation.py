@@ -169,7 +169,6 @@ class Operation:
 
     @property
     def button_label(self) -> str:
-        """The button label, such as `Delete`."""
         return self.title.partition(" ")[0]
 
     @property
@@ -183,7 +182,6 @@ class Operation:
 
     @property
     def path_field_names(self) -> frozenset[str]:
-        """The names of the fields in the URL path."""
         return frozenset(name for part in self.path_template for _, name, _, _ in Formatter().parse(part) if name)
 
     @property
@@ -226,8 +224,7 @@ class Operation:
     def validate_partial_input(self, entered: Values, required: Sequence[Field] | None = None) -> dict[str, Any]:
         """Validate the entered values without filling in omitted settings. Raises InvalidValuesError.
 
-        `required` lists the fields that may not be omitted. By default, these are the fields that identify the object,
-        such as vhost and name.
+        `required` lists the fields that may not be omitted. By default, these are the identifying fields.
         """
         values, errors = {}, dict.fromkeys(entered.keys() - {f.name for f in self.fields}, "There is no such field.")
         must_have = self.identifying_fields if required is None else required
@@ -250,7 +247,6 @@ class Operation:
         }
 
     def build_path_segments(self, values: Values) -> list[str]:
-        """Return the URL path segments with the values filled in."""
         return [part.format_map(values) for part in self.path_template]
 
 
@@ -275,7 +271,6 @@ class Step:
 
 
 def describe_changed_object(values: Values) -> str:
-    """Return a display name for the queue, binding or other object that an operation changes."""
     if values.get("source"):
         return f"{values['source']} → {values.get('destination')}"
     return str(values.get("name") or values.get("user") or values.get("vhost") or values.get("node") or "")

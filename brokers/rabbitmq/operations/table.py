@@ -47,7 +47,6 @@ def _build_set_and_delete_operations(
     right: RequiredPermission = RequiredPermission.MANAGE,
     plugin: str = "",
 ) -> tuple[Operation, Operation]:
-    """Return two operations for a kind of object: one that creates or updates it, and one that deletes it."""
     noun = thing.capitalize()
     name = "{name}" if NAME in fields else "for {user}"
     setting, deletion = f"{kind}.{verb}", f"{kind}.delete"

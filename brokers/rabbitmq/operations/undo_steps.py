@@ -17,10 +17,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 
 @dataclass(frozen=True, slots=True)
 class UndoPlan:
-    """The operations that undo a change, in the order in which they must run.
-
-    `limits` holds messages that tell the user what won't be restored.
-    """
+    """The operations that undo a change, in the order to run them. `limits` tells the user what won't be restored."""
 
     steps: tuple[Step, ...] = ()
     limits: tuple[str, ...] = ()
@@ -30,8 +27,7 @@ class UndoPlan:
 def plan_undo(read: Read, operation: Operation, values: Values, record: Record | None, body: Record) -> UndoPlan:
     """Return a plan for undoing an operation. Call this before running the operation. Raises BrokerError.
 
-    `record` is the current state of the object being changed, or None if it doesn't exist yet. `body` is the
-    operation's request body.
+    `record` is the object's current state, or None if it doesn't exist yet. `body` is the request body.
     """
     if not operation.undo:
         return UndoPlan()

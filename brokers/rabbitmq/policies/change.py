@@ -58,10 +58,9 @@ class PolicyCoverage:
 def preview_policy_change(
     things: Iterable[PolicyTarget], policies: Sequence[Policy], name: str, new: Policy | None, vhost: str, version: str
 ) -> tuple[PolicyTransition, ...]:
-    """Preview how replacing the policy `name` with `new` would affect queues and exchanges.
+    """Preview how replacing the policy `name` with `new`, or deleting it (None), would affect queues and exchanges.
 
-    Objects that are affected in the same way are grouped, and the largest group comes first. Pass `new=None` to preview
-    deleting the policy.
+    Objects that are affected in the same way are grouped, and the largest group comes first.
     """
     later = [policy for policy in policies if policy.name != name] + ([new] if new is not None else [])
     groups: dict[tuple[str, str], list[PolicyTarget]] = defaultdict(list)
@@ -79,7 +78,6 @@ def preview_policy_change(
 
 
 def diff_policy_keys(before: Policy | None, after: Policy | None) -> tuple[KeyChange, ...]:
-    """Return the keys whose values differ between two policy definitions."""
     old, new = (policy.keys if policy is not None else {} for policy in (before, after))
     return tuple(
         KeyChange(key, old.get(key), new.get(key)) for key in sorted({*old, *new}) if old.get(key) != new.get(key)

@@ -136,10 +136,7 @@ def _find_lowered_limits(
 def _compute_possible_limits(
     queue: Mapping[str, Any], candidates: Mapping[PolicyKey, Policy], version: str
 ) -> dict[str, set[float]]:
-    """Return the values that each of a queue's limits, such as `max-length`, could have.
-
-    A limit has several possible values if Warren can't tell which of the matching policies RabbitMQ would apply.
-    """
+    """Return each limit's possible values. There are several if Warren can't tell which policy RabbitMQ would apply."""
     kind, arguments = queue.get("type") or "classic", queue.get("arguments") or {}
     possible: dict[str, set[float]] = {key: set() for key in _LIMITS.get(kind, _LIMITS["classic"])}
     for policy, operator in product(

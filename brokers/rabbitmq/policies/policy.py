@@ -132,9 +132,7 @@ def get_effective_value(
 ) -> Any:
     """Return the effective value of one queue setting, or None if no argument or policy sets it.
 
-    `definition` is the merged definition of the queue's policy and operator policy.
-
-    When checking many queues, prefer this function to the slower `get_effective_settings`.
+    `definition` merges the policy and the operator policy. For many queues, `get_effective_settings` is slower.
     """
     own, by_policy = arguments.get(f"x-{name}"), definition.get(name)
     if own is None or by_policy is None:
@@ -195,10 +193,7 @@ def _get_unsupported_keys(queue_type: str, version: str) -> frozenset[str]:
 
 
 def does_pattern_match_name(pattern: str, name: str) -> bool:
-    """Return whether a policy's regex matches a queue or exchange name.
-
-    A regex that needs more than about 5 ms of backtracking is treated as not matching.
-    """
+    """Return whether a policy's regex matches a name. More than about 5 ms of backtracking counts as no match."""
     compiled = _compile_pattern(pattern)
     try:
         return compiled is not None and compiled.search(name.encode()) is not None
@@ -225,11 +220,7 @@ def _compile_pattern(pattern: str) -> Any:
 
 
 def _compile_with_pcre2(pattern: str) -> Any:
-    """Compile a regex with PCRE2, or return None if it is invalid.
-
-    This is the fallback for syntax that RE2 doesn't support, such as lookaheads. The compiled regex has a step limit to
-    prevent excessive backtracking.
-    """
+    """Compile syntax that RE2 lacks, such as lookaheads, with a limit on backtracking. None if it is invalid."""
     try:
         return pcre2.compile(f"(*LIMIT_MATCH={_STEPS})".encode() + pattern.encode(), jit=False)
     except pcre2.PatternError, pcre2.LibraryError:

@@ -46,7 +46,6 @@ class VhostPolicies:
         )
 
     def find_policy(self, queue: Queue) -> Policy | None:
-        """Return the policy that applies to a queue, if any."""
         return self._pick_effective_policy(self.policies, queue, queue.policy)
 
     def find_operator_policy(self, queue: Queue) -> Policy | None:

@@ -77,10 +77,7 @@ class Prometheus:
         return self._scrape("", (), names)[1]
 
     def fetch_detailed_metrics(self, families: Iterable[str], names: Collection[str]) -> dict[str, Samples]:
-        """Return the named per-object metrics from `/metrics/detailed`.
-
-        `families` lists the metric groups to request, as in RabbitMQ's `family` query parameter.
-        """
+        """Return the named per-object metrics from `/metrics/detailed`. `families` are RabbitMQ's metric groups."""
         return self._scrape("/detailed", families, names)[1]
 
     def _scrape(
@@ -111,7 +108,6 @@ class Prometheus:
 
 
 def build_other_broker_error(address: str, identity: Identity) -> ResponseError:
-    """Return the error for a Prometheus URL that belongs to a different broker."""
     who = f"node {quote_name(identity.node)}" + (
         f", cluster {quote_name(identity.cluster)}" if identity.cluster else ""
     )
@@ -123,7 +119,6 @@ def build_other_broker_error(address: str, identity: Identity) -> ResponseError:
 
 
 def build_load_balancer_error(address: str) -> ResponseError:
-    """Return the error for a Prometheus URL that seems to be a load balancer instead of a single node."""
     return ResponseError(
         ErrorKind.WRONG_NODE,
         f"Different nodes respond at the Prometheus URL {format_host_port(address)}. It may be a load balancer.",

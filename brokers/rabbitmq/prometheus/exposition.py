@@ -92,7 +92,6 @@ def _decode_label_value(value: bytes) -> str:
 
 
 def raise_if_truncated(body: bytes) -> None:
-    """Raise TruncatedExpositionError if the body doesn't end with a newline."""
     if not body.endswith(b"\n"):
         raise TruncatedExpositionError("The Prometheus response ends in the middle of a line.")
 

@@ -47,7 +47,6 @@ def find_byte_ranges_by_metric(text: bytes) -> dict[bytes, list[Run]] | None:
 
 
 def _find_byte_ranges_line_by_line(text: bytes) -> dict[bytes, list[Run]] | None:
-    """Find the byte ranges of each metric's lines by scanning every line."""
     by_name: dict[bytes, list[Run]] = {}
     for line in _LINE.finditer(text, 1):
         name = line[1]
@@ -85,7 +84,6 @@ def _find_end_of_metric_lines(text: bytes, start: int, name: bytes, last: int) -
 
 
 def _has_only_one_metric(text: bytes, start: int, end: int, name: bytes) -> bool:
-    """Return whether all lines between `start` and `end` belong to the named metric."""
     left = text.count(b"\n", start, end)
     if left == 1:
         return True

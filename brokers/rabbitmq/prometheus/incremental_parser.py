@@ -36,10 +36,7 @@ _VALUE = re.compile(rb"[^ \n\t}_]+")
 
 
 class Labels(list[bytes]):
-    """A list of raw label strings, one for each sample of a metric.
-
-    Callers can use the `memo` attribute to cache anything that they compute from the labels.
-    """
+    """One metric's raw label strings, one per sample. Callers can cache what they compute from them in `memo`."""
 
     __slots__ = ("memo",)
 
@@ -77,7 +74,6 @@ class IncrementalParser:
         self._lock = threading.Lock()
 
     def parse_samples(self, body: bytes, names: Collection[str]) -> dict[str, Samples]:
-        """Parse a Prometheus response, and return the samples of the requested metrics."""
         exposition.raise_if_truncated(body)
         metric_names = frozenset(names)
         with self._lock:
@@ -92,10 +88,7 @@ class IncrementalParser:
             return dict(self._metrics)
 
     def _update_changed_values(self, body: bytes, last: _LineOffsets) -> bool:
-        """Update the cached samples with the values in a new Prometheus response, and return True.
-
-        If the new response differs in more than its values, leave the cache unchanged and return False.
-        """
+        """Update the cached samples' values. If the response differs in more, change nothing and return False."""
         now = _recompute_line_offsets(last, np.frombuffer(body, dtype=np.uint8))
         changed = _find_changed_lines(last, now) if now is not None else None
         if now is None or changed is None:
@@ -114,17 +107,13 @@ class IncrementalParser:
 
 
 class ParsersByUrl:
-    """A cache that holds one IncrementalParser per URL.
-
-    Each parser keeps a large response in memory, so it is evicted after `KEPT_S` seconds without use.
-    """
+    """One IncrementalParser per URL. Each holds a large response, so it is evicted after `KEPT_S` without use."""
 
     def __init__(self) -> None:
         self._by_url: dict[str, tuple[IncrementalParser, float]] = {}
         self._lock = threading.Lock()
 
     def get_parser(self, url: str) -> IncrementalParser:
-        """Return the parser for a URL, creating it if necessary."""
         now = clock.monotonic()
         with self._lock:
             self._by_url = {address: kept for address, kept in self._by_url.items() if now - kept[1] <= KEPT_S}
@@ -172,10 +161,7 @@ def _deduplicate_labels(read: Mapping[str, ParsedMetric]) -> dict[str, Samples]:
 
 
 def _recompute_line_offsets(last: _LineOffsets, body: Bytes) -> _LineOffsets | None:
-    """Compute the line offsets of a new Prometheus response from those of the previous response.
-
-    This assumes that only sample values have changed. Return None if the number of lines differs.
-    """
+    """Derive a response's offsets from the last one's, assuming only values changed. None if the line count differs."""
     if len(body) == len(last.body) and not (body[last.ends] != _NEWLINE).any():
         # There could be extra newlines inside values, but the later byte comparison catches those.
         return _LineOffsets(body, last.starts, last.values_at, last.ends, last.place)
@@ -187,10 +173,7 @@ def _recompute_line_offsets(last: _LineOffsets, body: Bytes) -> _LineOffsets | N
 
 
 def _find_changed_lines(last: _LineOffsets, now: _LineOffsets) -> NDArray[np.intp] | None:
-    """Compare two Prometheus responses, and return the indexes of the lines whose values changed.
-
-    Return None if the responses differ in more than their values.
-    """
+    """Return the indexes of the lines whose values changed, or None if the responses differ in more than values."""
     moved = now.starts - last.starts
     edges = np.concatenate(([0], np.flatnonzero(np.diff(moved)) + 1, [len(moved)]))
     fixed = last.values_at == last.ends

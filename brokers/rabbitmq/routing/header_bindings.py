@@ -23,8 +23,7 @@ _ANY: Final = frozenset({"any", "any-with-x"})
 def headers_to_api_json(headers: Table, *, old: bool) -> dict[str, Any]:
     """Convert a message's AMQP headers to JSON values that can be compared with binding arguments.
 
-    Pass `old=True` for RabbitMQ 3.12 and earlier. If a header name is repeated, those versions use the first value
-    instead of the last.
+    Pass `old=True` for RabbitMQ 3.12 and earlier, which use a repeated header's first value instead of the last.
     """
     entries = reversed(headers) if old else headers
     return {
@@ -33,10 +32,7 @@ def headers_to_api_json(headers: Table, *, old: bool) -> dict[str, Any]:
 
 
 def does_binding_match_headers(arguments: Mapping[str, Any], headers: Mapping[str, Any] | None, *, old: bool) -> bool:
-    """Return whether a binding of a headers exchange matches a message's headers.
-
-    Pass None for `headers` to check whether the binding can match any message at all.
-    """
+    """Return whether a binding matches a message's headers or, if `headers` is None, can match any message."""
     named = get_arguments_to_match(arguments)
     every = must_match_all_headers(arguments)
     if headers is None:
@@ -61,7 +57,6 @@ def get_arguments_to_match(arguments: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def does_header_match_argument(bound: Any, sent: Any, *, old: bool) -> bool:
-    """Return whether a header value satisfies a binding argument."""
     return bound is None or bound == _VOID or _are_header_values_equal(bound, sent, old=old)
 
 

@@ -36,7 +36,6 @@ class Key:
 
     @property
     def words(self) -> tuple[str, ...]:
-        """The dot-separated words of the key."""
         return split_key_into_words(self.text)
 
     def pick_more_specific_key(self, other: Key) -> Key:
@@ -80,10 +79,7 @@ class TopicIndex[T]:
         self._root: _Node[T] = _Node()
 
     def add(self, pattern: str, place: T, *, literal: bool = False) -> None:
-        """Add a binding to the index.
-
-        Pass `literal=True` for a direct exchange's binding, so that `*` and `#` aren't treated as wildcards.
-        """
+        """Add a binding. Pass `literal=True` for a direct exchange, where `*` and `#` aren't wildcards."""
         words = split_key_into_words(pattern)
         node = self._root
         for word in [_escape_wildcard(word) for word in words] if literal else _collapse_repeated_hash_wildcards(words):
@@ -114,10 +110,7 @@ class TopicIndex[T]:
 def _iter_next_trie_states[T](
     node: _Node[T], at: int, words: tuple[str, ...], *, patterned: bool
 ) -> Iterator[tuple[_Node[T], int]]:
-    """Yield the positions that a search of the topic trie can move to from its current position.
-
-    A position is a pair of a trie node and the index of the next word to match in the routing key.
-    """
+    """Yield the search's next positions, each a trie node and the index of the key's next word to match."""
     many = node.below.get(MANY)
     if many is not None:
         # The binding's # matches zero or more of the remaining words.

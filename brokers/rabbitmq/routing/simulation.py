@@ -35,8 +35,6 @@ def to_amqp_exchange_name(name: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A binding's destination, routing key and arguments."""
-
     name: str
     is_queue: bool
     key: str = ""
@@ -158,7 +156,6 @@ class Router:
         )
 
     def get_destinations(self, exchange: str) -> list[Destination]:
-        """Return the destinations of an exchange's bindings."""
         bound = self._bound.get(exchange)
         return bound.everything if bound is not None else []
 
@@ -167,10 +164,7 @@ class Router:
         return exchange in self._internal
 
     def get_exchange_type(self, exchange: str) -> str:
-        """Return an exchange's type, or "" if the exchange doesn't exist.
-
-        For a delayed message exchange, return the underlying type from `x-delayed-type`.
-        """
+        """Return an exchange's type, or "" if it is missing. A delayed message exchange has its `x-delayed-type`."""
         bound = self._bound.get(exchange)
         return "direct" if exchange == DEFAULT_EXCHANGE else bound.type if bound is not None else ""
 
@@ -277,7 +271,6 @@ class Router:
 
 
 def get_cc_routing_keys(headers: Table) -> tuple[str, ...]:
-    """Return the extra routing keys in a message's CC and BCC headers."""
     return tuple(
         key.value.decode(errors="replace")
         for name, field in headers
