@@ -150,8 +150,8 @@ def rank_objects_by_metric(
     """Return the `n` objects with the highest value of a metric over a time range, highest first.
 
     `by` selects whether objects are ranked by their mean, minimum, maximum or last value. For a ratio metric, the mean
-    is computed as the mean numerator divided by the mean denominator. Objects without data are omitted. Raises
-    `UnknownMetricError`.
+    is computed as the mean numerator divided by the mean denominator. Ties are ordered by ID, and objects without data
+    are omitted. Raises `UnknownMetricError`.
     """
     return select_highest(read_ranking_values(broker_id, kind, name, start_ms, end_ms, by=by, slots=slots), n)
 

@@ -39,25 +39,6 @@ class RankedObject:
     value: float
 
 
-def find_top_objects(
-    broker_id: int,
-    kind: Kind,
-    metric: str,
-    n: int,
-    start_ms: int,
-    end_ms: int,
-    *,
-    by: By = "mean",
-    slots: Sequence[int] | None = None,
-) -> list[RankedObject]:
-    """Return the `n` objects, such as queues, with the highest value of a metric, highest first.
-
-    `by` chooses which value is compared: the mean, minimum, maximum or last value in the time range. If `slots` is
-    given, only the objects with those IDs are ranked. Ties are ordered by ID, and objects without data are omitted.
-    """
-    return select_highest(read_stored_ranking_values(broker_id, kind, metric, start_ms, end_ms, by, slots), n)
-
-
 def read_stored_ranking_values(
     broker_id: int, kind: Kind, metric: str, start_ms: int, end_ms: int, by: By, slots: Sequence[int] | None
 ) -> RankingValues:

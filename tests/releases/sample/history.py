@@ -2,12 +2,12 @@
 
 from typing import Any
 
+from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.series import upkeep
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Span
 from brokers.metrics.series.read import SeriesByObject, read_series, read_series_by_object
 from brokers.metrics.series.retention import Retention, set_retention
-from brokers.metrics.series.top import find_top_objects
 from brokers.registry.models import Broker
 from tests.brokers.metrics.series.histories import BEGIN, HOUR, METRICS, MINUTE, Rows, Written, samples_stored, walk
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
@@ -59,7 +59,7 @@ def read_long_history() -> dict[str, Any]:
         start_ms = END - days * DAY
         each = read_series_by_object(broker_id, Kind.QUEUE, SLOTS, METRICS, start_ms, END, step_ms=step_ms)
         summed = read_series(broker_id, Kind.QUEUE, SLOTS, ["ready"], start_ms, END, step_ms=step_ms)
-        ranking = find_top_objects(broker_id, Kind.QUEUE, "ready", 9, start_ms, END, by="max")
+        ranking = rank_objects_by_metric(broker_id, Kind.QUEUE, "ready", 9, start_ms, END, by="max")
         history[name] = {
             **_to_json(each),
             "sum": summed.values["ready"].tolist(),

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.series import compact, history, merge, snapshots, spans, upkeep
 from brokers.metrics.series.index import SpanRow
 from brokers.metrics.series.levels import Level
@@ -10,7 +11,6 @@ from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Block
 from brokers.metrics.series.read import read_series
 from brokers.metrics.series.spans import HistoryPeriodRow, WindowConflictError
-from brokers.metrics.series.top import find_top_objects
 from tests.brokers.metrics.series.histories import BEGIN, MINUTE, Written, list_spans_by_level, samples_stored
 from tests.support.builders import make_broker
 
@@ -58,7 +58,7 @@ def test_reading_history_is_correct_during_a_concurrent_merge(
 
 def test_top_queues_are_correct_during_a_concurrent_merge(unmerged: Written, monkeypatch: pytest.MonkeyPatch) -> None:
     merge_after_next_listing(unmerged, monkeypatch)
-    ranked = find_top_objects(unmerged.broker.id, Kind.QUEUE, "ready", 2, BEGIN, END, by="max")
+    ranked = rank_objects_by_metric(unmerged.broker.id, Kind.QUEUE, "ready", 2, BEGIN, END, by="max")
     assert [(row.slot, row.value) for row in ranked] == [(70, 99), (0, 29)]
 
 

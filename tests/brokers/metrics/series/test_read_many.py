@@ -6,12 +6,13 @@ from typing import Any
 import numpy as np
 import pytest
 
+from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.series import block_totals, store, upkeep
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.past_snapshots import read_snapshots_at
 from brokers.metrics.series.read import read_series, read_series_by_object
-from brokers.metrics.series.top import RankedObject, find_top_objects
+from brokers.metrics.series.top import RankedObject
 from brokers.registry.models import Broker
 from tests.support.builders import make_broker
 
@@ -67,7 +68,7 @@ def test_short_spike_is_kept_as_the_maximum(three: Broker) -> None:
 
 def test_objects_can_be_ranked_by_each_aggregate(three: Broker) -> None:
     def rank_queues(metric: str, by: str, n: int = 9, slots: list[int] | None = None) -> list[RankedObject]:
-        return find_top_objects(three.id, Kind.QUEUE, metric, n, START, START + 60_000, by=by, slots=slots)  # type: ignore[arg-type]
+        return rank_objects_by_metric(three.id, Kind.QUEUE, metric, n, START, START + 60_000, by=by, slots=slots)  # type: ignore[arg-type]
 
     assert rank_queues("ready", "mean") == [
         RankedObject(2, 3.0),
@@ -84,7 +85,7 @@ def test_objects_can_be_ranked_by_each_aggregate(three: Broker) -> None:
         RankedObject(5, 0.0),
     ]
     assert rank_queues("publish_rate", "mean", slots=[5, 9]) == [RankedObject(9, 1.0), RankedObject(5, 0.0)]
-    assert find_top_objects(three.id, Kind.QUEUE, "ready", 3, START - 9000, START - 5000) == []
+    assert rank_objects_by_metric(three.id, Kind.QUEUE, "ready", 3, START - 9000, START - 5000) == []
 
 
 def test_past_snapshots_are_read_at_given_times(three: Broker) -> None:
@@ -163,7 +164,7 @@ def test_optimization_for_constant_counters_does_not_change_the_ranking(
         monkeypatch.setattr(block_totals, "find_values_constant_over_time", told)
         for metric in ("publish_rate", "published"):
             for by in ("mean", "max", "min", "last"):
-                into[metric, by] = find_top_objects(
+                into[metric, by] = rank_objects_by_metric(
                     broker.id, Kind.QUEUE, metric, count, START + 65_000, START + 2_900_000, by=by
                 )
     assert quick == slow
@@ -190,7 +191,7 @@ def test_ranking_uses_the_latest_known_rate(*, kept: bool) -> None:
         upkeep.maintain_history(broker.id, seconds=600)
     start, end = START + 65_000, START + 2_990_000
     for slots in (None, [*range(0, 150, 3), 400]):
-        ranked = find_top_objects(broker.id, Kind.QUEUE, "publish_rate", 200, start, end, by="last", slots=slots)
+        ranked = rank_objects_by_metric(broker.id, Kind.QUEUE, "publish_rate", 200, start, end, by="last", slots=slots)
         each = read_series_by_object(
             broker.id, Kind.QUEUE, slots or range(150), ["publish_rate"], start, end, step_ms=1
         )

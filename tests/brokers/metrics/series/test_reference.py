@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.series import columns, upkeep
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot, Span
 from brokers.metrics.series.read import read_series
-from brokers.metrics.series.top import find_top_objects
 from tests.brokers.metrics.series.histories import BEGIN, Written, walk
 from tests.support.builders import make_broker
 
@@ -87,7 +87,8 @@ def test_reads_match_the_reference_implementation(seed: int, first: int, last: i
             expected = compute_expected_means(written, slots, start, end, 20_000)
             assert read_means(written, slots, start, end, 20_000) == pytest.approx(expected)
     ranked = {
-        one.slot: one.value for one in find_top_objects(written.broker.id, Kind.QUEUE, "ready", 9, start, end, by="max")
+        one.slot: one.value
+        for one in rank_objects_by_metric(written.broker.id, Kind.QUEUE, "ready", 9, start, end, by="max")
     }
     if not late:
         greatest = {
@@ -97,7 +98,7 @@ def test_reads_match_the_reference_implementation(seed: int, first: int, last: i
         assert ranked == {slot: value for slot, value in greatest.items() if value is not None}
         rates = {
             one.slot: one.value
-            for one in find_top_objects(written.broker.id, Kind.QUEUE, "publish_rate", 9, start, end)
+            for one in rank_objects_by_metric(written.broker.id, Kind.QUEUE, "publish_rate", 9, start, end)
         }
         for slot in SLOTS:
             assert rates.get(slot, math.nan) == pytest.approx(

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 from brokers.core import by_broker
+from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.series import blocks, codec, snapshots, upkeep
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table
 from brokers.metrics.series.columns import CorruptBlockError
@@ -17,7 +18,6 @@ from brokers.metrics.series.models import Block, Span
 from brokers.metrics.series.past_snapshots import read_snapshots_at
 from brokers.metrics.series.read import find_history_start_ms, read_series, read_series_by_object
 from brokers.metrics.series.samples import SampleTimes
-from brokers.metrics.series.top import find_top_objects
 from tests.brokers.metrics.series.histories import BEGIN, Written, encode_block, walk
 from tests.support.builders import make_broker
 
@@ -45,8 +45,8 @@ def read_all(written: Written) -> list[int]:
         known.append(int((~np.isnan(each.values["ready"])).sum()))
         read_series(broker, Kind.QUEUE, SLOTS, METRICS, BEGIN, end, step_ms=step)
     for by in ("mean", "max", "last"):
-        find_top_objects(broker, Kind.QUEUE, "ready", 3, BEGIN, end, by=by)
-        find_top_objects(broker, Kind.QUEUE, "publish_rate", 3, BEGIN, end, by=by)
+        rank_objects_by_metric(broker, Kind.QUEUE, "ready", 3, BEGIN, end, by=by)
+        rank_objects_by_metric(broker, Kind.QUEUE, "publish_rate", 3, BEGIN, end, by=by)
     read_snapshots_at(broker, Kind.QUEUE, ["ready"], list(range(BEGIN, end, 10 * MINUTE)))
     assert find_history_start_ms(broker) is not None
     by_broker.clear_broker_caches(broker)

@@ -8,13 +8,13 @@ from django.db import close_old_connections, connection
 
 from brokers.core import leases
 from brokers.core.clock import now_ms
+from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.series import rollup, snapshots, spans, upkeep
 from brokers.metrics.series.index import HistoryIndex, load_history_index
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Span, Upkeep
 from brokers.metrics.series.snapshots import HistoryMovedError
-from brokers.metrics.series.top import find_top_objects
 from tests.brokers.metrics.series.histories import (
     BEGIN,
     HOUR,
@@ -113,10 +113,10 @@ def test_reading_history_is_correct_during_concurrent_compaction(
 
 def test_top_queues_are_correct_during_concurrent_compaction(written: Written, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = (written.broker.id, Kind.QUEUE, "ready", 9, BEGIN, BEGIN + 50 * MINUTE)
-    before = find_top_objects(*asked, by="max")
+    before = rank_objects_by_metric(*asked, by="max")
     assert before
     _compact_amid_the_next_read(written, monkeypatch)
-    assert find_top_objects(*asked, by="max") == before
+    assert rank_objects_by_metric(*asked, by="max") == before
     assert Span.objects.exists()
 
 
