@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from brokers.metrics.series.metrics import Kind
-from brokers.metrics.series.rates import compute_rates_with_forward_fill
-from brokers.metrics.series.read import HOLDS_MS, read_series
+from brokers.metrics.series.rates import HOLDS_MS, compute_rates_with_forward_fill
+from brokers.metrics.series.read import read_series
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 pytestmark = pytest.mark.slow

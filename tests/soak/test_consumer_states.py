@@ -13,7 +13,8 @@ from dataclasses import dataclass, replace
 from itertools import pairwise, product
 from pathlib import Path
 
-from brokers.metrics.consumer_states.state import METRICS, ConsumerState
+from brokers.metrics.consumer_states.queue_trends import METRICS
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.codec import Snapshot, decode_snapshot
 from brokers.metrics.series.metrics import Kind
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size

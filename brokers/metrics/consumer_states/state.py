@@ -16,8 +16,6 @@ from brokers.core.arrays import fmax, maximum, minimum
 from brokers.metrics.consumer_states.pace import PaceVerdict, keep_missing_queues, select_pace_columns, update_paces
 from brokers.metrics.consumer_states.queue_trends import (
     COUNTERS,
-    FORGET_MS,
-    METRICS,
     Flags,
     Floats,
     QueueChanges,
@@ -29,8 +27,6 @@ from brokers.metrics.consumer_states.queue_trends import (
 )
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.rates import HOLDS_LONGEST_MS, HOLDS_MS, HOLDS_READINGS
-
-__all__ = ["FORGET_MS", "METRICS", "ConsumerState", "QueuePoll", "QueueTrends", "update_consumer_states"]
 
 
 class ConsumerState(IntEnum):

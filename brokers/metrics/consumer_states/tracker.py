@@ -16,9 +16,9 @@ from numpy.typing import NDArray
 from brokers.core.by_broker import BrokerCache
 from brokers.metrics.consumer_states import pace_store
 from brokers.metrics.consumer_states.pace import select_pace_columns
-from brokers.metrics.consumer_states.queue_trends import build_initial_trends
+from brokers.metrics.consumer_states.queue_trends import METRICS, QueuePoll, QueueTrends, build_initial_trends
 from brokers.metrics.consumer_states.slow_statistics import ConsumerStateHistory, process_poll
-from brokers.metrics.consumer_states.state import METRICS, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.state import update_consumer_states
 from brokers.metrics.consumer_states.work_hints import WorkHints, build_work_hints
 from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.counters.uncounted import UNCOUNTED

@@ -11,7 +11,6 @@ from brokers.metrics.series.gaps import find_gap_indexes
 from brokers.metrics.series.history import History, compute_lookback_ms, open_history, retry_read_if_history_compacted
 from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.metrics import RATES, Kind
-from brokers.metrics.series.rates import HOLDS_MS
 from brokers.metrics.series.samples import (
     DisplayValues,
     MetricSamples,
@@ -23,16 +22,6 @@ from brokers.metrics.series.samples import (
     find_interval_start_indexes,
 )
 from brokers.metrics.series.spans import load_sample_times
-
-__all__ = [
-    "DEFAULT_POINTS",
-    "HOLDS_MS",
-    "Series",
-    "SeriesByObject",
-    "find_history_start_ms",
-    "read_series",
-    "read_series_by_object",
-]
 
 # The default number of points in a series.
 DEFAULT_POINTS = 600

@@ -5,7 +5,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.metrics.consumer_states.state import METRICS, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.queue_trends import METRICS, QueuePoll, QueueTrends
+from brokers.metrics.consumer_states.state import update_consumer_states
 from brokers.metrics.counters.statistics_interval import QueueCounters
 from brokers.metrics.lag.arrivals import wrap_to_uint32
 from brokers.metrics.lag.time_lag import LagModel, compute_lag

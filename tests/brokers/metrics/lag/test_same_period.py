@@ -5,7 +5,8 @@ import math
 import numpy as np
 import pytest
 
-from brokers.metrics.consumer_states.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.queue_trends import METRICS, QueuePoll, QueueTrends
+from brokers.metrics.consumer_states.state import ConsumerState, update_consumer_states
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

@@ -5,7 +5,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from brokers.metrics.consumer_states.state import QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.queue_trends import QueuePoll, QueueTrends
+from brokers.metrics.consumer_states.state import update_consumer_states
 from tests.support.simulated.statistics import StatsTiming, TrafficPhase, simulate_polls
 
 

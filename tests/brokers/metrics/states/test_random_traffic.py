@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from brokers.metrics.consumer_states.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.queue_trends import METRICS, QueuePoll, QueueTrends
+from brokers.metrics.consumer_states.state import ConsumerState, update_consumer_states
 from tests.support.cases import all_cases
 
 

@@ -9,8 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from brokers.metrics.consumer_states.queue_trends import METRICS, QueuePoll
 from brokers.metrics.consumer_states.slow_statistics import ConsumerStateHistory, process_poll
-from brokers.metrics.consumer_states.state import METRICS, ConsumerState, QueuePoll
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.counters.depth_interval import DepthIntervalEstimator
 from tests.brokers.metrics.states.playing import count_polls_until_state
 from tests.brokers.metrics.states.test_state_detection import ALWAYS, TROUBLES, WELL

@@ -9,7 +9,8 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from brokers.metrics.consumer_states.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.queue_trends import METRICS, QueuePoll, QueueTrends
+from brokers.metrics.consumer_states.state import ConsumerState, update_consumer_states
 from tests.brokers.metrics.states.playing import count_polls_until_state, simulate_states
 from tests.support.simulated.statistics import StatsTiming, TrafficPhase
 

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from brokers.metrics.consumer_states.state import ConsumerState, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.queue_trends import QueuePoll, QueueTrends
+from brokers.metrics.consumer_states.state import ConsumerState, update_consumer_states
 from brokers.metrics.consumer_states.work_hints import CODES, WorkHints
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 
