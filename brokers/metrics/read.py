@@ -56,7 +56,6 @@ def read_metrics(
     end_ms: int,
     *,
     step_ms: int | None = None,
-    points: int = DEFAULT_POINTS,
 ) -> Series:
     """Return the history of the named metrics for one object, or aggregated over several objects.
 
@@ -70,7 +69,7 @@ def read_metrics(
         for measure in measures
         if together and measure.over in {MetricAggregation.MAX, MetricAggregation.MIN}
     ]
-    step = step_ms or max(1, (end_ms - start_ms) // points)
+    step = step_ms or max(1, (end_ms - start_ms) // DEFAULT_POINTS)
     lead = _compute_slope_lookback_ms(measures, step)
     stored = _list_required_series([measure for measure in measures if measure.name not in each])
     history = series.read_series(broker_id, kind, slots, stored, start_ms - lead, end_ms, step_ms=step)

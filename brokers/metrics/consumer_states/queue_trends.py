@@ -68,7 +68,6 @@ _START: dict[str, float] = {
     # Typical behavior is learned from the current and the previous 15 minutes, so it is not forgotten abruptly.
     **dict.fromkeys(("rest_before", "swing_before"), 0.0),
     "learned_ms": 0.0,
-    "seen": 0.0,
     "state": np.nan,
     # 1 if the state has not lasted long enough to be a problem.
     "tentative": 0.0,
@@ -375,18 +374,14 @@ def save_poll_values(m: dict[str, Floats], now: QueueChanges, named: Floats) -> 
     m["consumers_ms"] = np.where(now.consumers_told, float(poll.at_ms), m["consumers_ms"])
     m["level"] = np.where(has_figures, now.level, m["level"])
     unknown = np.full(len(poll.slots), np.nan)
-    has_counters = ~np.isnan(poll.figures.get("acknowledged", unknown)) & ~np.isnan(
-        poll.figures.get("delivered", unknown)
-    )
     # Stale counter values are not stored as a reading.
-    has_counters &= now.counted | now.restarted
+    has_counters = now.counted | now.restarted
     for name in COUNTERS:
         m[name] = np.where(has_counters, poll.figures.get(name, unknown), m[name])
     m["apart_ms"] = np.where(has_counters, poll.at_ms - m["told_ms"], m["apart_ms"])
     m["told_ms"] = np.where(has_counters, poll.at_ms, m["told_ms"])
     m["moved_ms"] = np.where(now.restarted, poll.at_ms, m["moved_ms"])
     m["told_level"] = np.where(has_counters & has_figures, now.level, m["told_level"])
-    m["seen"] = m["seen"] + has_figures
     m["state"] = np.where(has_figures, named, m["state"])
     old = poll.at_ms - m["learned_ms"] > _LEARNED_MS
     for name in ("rest", "swing"):

@@ -263,7 +263,7 @@ def _compute_lag_from_timestamps(
     if not timestamps and not ages.heads:
         return lag, source
     lag, source, suspected = lag.copy(), source.copy(), ages.overtaking.suspected
-    places = {int(slot): place for place, slot in enumerate(reading.slots.tolist())} if timestamps or ages.heads else {}
+    places = {int(slot): place for place, slot in enumerate(reading.slots.tolist())}
     for slot, seconds in timestamps.items():
         if slot in places and seconds > 0:
             head = ages.heads.get(slot)

@@ -99,7 +99,6 @@ def read_series(
     end_ms: int,
     *,
     step_ms: int | None = None,
-    points: int = DEFAULT_POINTS,
 ) -> Series:
     """Return a time series of the given metrics, summed across the object IDs in `slots`.
 
@@ -109,7 +108,7 @@ def read_series(
     - When rollups are summed, `low` and `high` may overstate the true range, because the objects may have peaked at
       different times.
     """
-    step = _choose_sample_interval_ms(start_ms, end_ms, step_ms, points)
+    step = _choose_sample_interval_ms(start_ms, end_ms, step_ms)
     if not slots or end_ms <= start_ms:
         none = {name: np.empty(0) for name in metrics}
         return Series(np.empty(0, dtype=np.int64), none, step_ms or 0, dict(none), dict(none))
@@ -142,7 +141,6 @@ def read_series_by_object(
     end_ms: int,
     *,
     step_ms: int | None = None,
-    points: int = DEFAULT_POINTS,
     context_ms: int | None = None,
 ) -> SeriesByObject:
     """Return a separate time series for each object ID in `slots`, in the same order.
@@ -150,7 +148,7 @@ def read_series_by_object(
     Some history from before `start_ms` is also read, to compute the rates at the start of the range. Pass `context_ms`
     to limit how much.
     """
-    step = _choose_sample_interval_ms(start_ms, end_ms, step_ms, points)
+    step = _choose_sample_interval_ms(start_ms, end_ms, step_ms)
     rows = np.asarray(slots, dtype=np.uint32)
     if not len(rows) or end_ms <= start_ms:
         none = {name: np.empty((len(rows), 0)) for name in metrics}
@@ -189,8 +187,8 @@ def read_series_by_object(
     )
 
 
-def _choose_sample_interval_ms(start_ms: int, end_ms: int, step_ms: int | None, points: int) -> int:
-    return int(step_ms or max(1, (end_ms - start_ms) // points))
+def _choose_sample_interval_ms(start_ms: int, end_ms: int, step_ms: int | None) -> int:
+    return int(step_ms or max(1, (end_ms - start_ms) // DEFAULT_POINTS))
 
 
 def _get_stored_metric_names(metrics: Sequence[str]) -> list[str]:

@@ -1,12 +1,9 @@
 """Stores and loads individual snapshots."""
 
-from collections.abc import Collection
-
 from brokers.core import clock
 from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.series.codec import Snapshot, decode_snapshot, encode_snapshot
 from brokers.metrics.series.index import get_newest_snapshot_row
-from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot as StoredSnapshot
 from brokers.registry.models import Broker
 
@@ -23,13 +20,13 @@ def save_snapshot(broker_id: int, snapshot: Snapshot, cadence_ms: int) -> Stored
     )
 
 
-def load_snapshot(snapshot_id: int, kinds: Collection[Kind] | None = None) -> Snapshot | None:
+def load_snapshot(snapshot_id: int) -> Snapshot | None:
     """Return the snapshot with the given ID, or None if it no longer exists.
 
     Raises CorruptSnapshotError if the stored data can't be decoded.
     """
     payload = StoredSnapshot.objects.filter(id=snapshot_id).values_list("payload", flat=True).first()
-    return decode_snapshot(payload, kinds) if payload is not None else None
+    return decode_snapshot(payload) if payload is not None else None
 
 
 def get_latest_snapshot_id(broker_id: int) -> int | None:

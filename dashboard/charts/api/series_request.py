@@ -184,9 +184,7 @@ def describe_invalid_metric_names(kind: Kind, text: str) -> str:
     return f"Unknown {kind} metric: {few}. Available metrics: {', '.join(possible)}."
 
 
-def parse_time_range(
-    from_: str, to: str, now_ms: int, usual_ms: int = USUAL_SPAN_MS
-) -> tuple[int, int, dict[str, str]]:
+def parse_time_range(from_: str, to: str, now_ms: int) -> tuple[int, int, dict[str, str]]:
     """Parse the `from` and `to` parameters into Unix milliseconds.
 
     Return the start, the end and a dict of error messages by parameter name.
@@ -198,7 +196,7 @@ def parse_time_range(
     except ValueError as error:
         errors["to"] = str(error)
     try:
-        start_ms = parse_time_ms(from_) if from_ else max(0, end_ms - usual_ms)
+        start_ms = parse_time_ms(from_) if from_ else max(0, end_ms - USUAL_SPAN_MS)
     except ValueError as error:
         errors["from"] = str(error)
     if not errors and start_ms >= end_ms:

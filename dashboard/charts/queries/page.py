@@ -141,7 +141,6 @@ def build_chart_page(
     now_ms: int,
     *,
     key: str = KEY,
-    title: str = "",
     with_marks: bool = True,
     wait_for_ranking: bool = False,
     members: Sequence[ChartSeries] = (),
@@ -190,7 +189,7 @@ def build_chart_page(
     figure = msgspec.structs.replace(
         figure,
         key=key,
-        title=title or format_chart_title(readable, address),
+        title=format_chart_title(readable, address),
         traces=tuple(
             add_legend_details(trace, by_key[trace.metric], facts) if trace.metric in by_key else trace
             for trace in figure.traces
