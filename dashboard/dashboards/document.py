@@ -7,7 +7,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 
 from brokers.alerts.rules.document_fields import Duration, Line, WorkQueuesOnly, move_listed_patterns
 from brokers.core.units.numbers import format_number
-from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.metrics import NAME_FIELDS, Kind
 from brokers.metrics.series.top import By
 from brokers.registry.selection import NameSelection
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
@@ -19,14 +19,6 @@ _BrokerText = Annotated[str, Field(max_length=LONGEST)]
 # Unlike in a rule, a pattern may contain a line break, because a chart's URL can.
 _Patterns = Annotated[list[_BrokerText], BeforeValidator(lambda value: [value] if isinstance(value, str) else value)]
 _Limit = Annotated[str, BeforeValidator(lambda value: format_number(value) if type(value) is float else str(value))]
-# The fields that identify an object of each kind, besides its broker.
-IDENTITY = {
-    Kind.BROKER: (),
-    Kind.NODE: ("name",),
-    Kind.VHOST: ("vhost",),
-    Kind.EXCHANGE: ("vhost", "name"),
-    Kind.QUEUE: ("vhost", "name"),
-}
 
 
 class _Document(BaseModel):
@@ -76,8 +68,8 @@ class SeriesDocument(_Document):
             raise ValueError(f"Unknown {self.kind} metric “{self.metric:.80}”. {advice}")
         given = {field for field in ("broker", "vhost", "name") if getattr(self, field) is not None}
         if not self.is_top_list:
-            if given != {"broker", *IDENTITY[self.kind]}:
-                fields = ", ".join(f"`{field}`" for field in ("broker", *IDENTITY[self.kind]))
+            if given != {"broker", *NAME_FIELDS[self.kind]}:
+                fields = ", ".join(f"`{field}`" for field in ("broker", *NAME_FIELDS[self.kind]))
                 raise ValueError(f"For one {self.kind}, set exactly {fields}. For several, set `top` or `pattern`.")
         elif self.sum and self.top:
             raise ValueError("A sum covers all matches. Remove `top`.")

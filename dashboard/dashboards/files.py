@@ -9,14 +9,14 @@ from urllib.parse import parse_qs
 from brokers.alerts.files.rules_file import FileDifference, compare_documents, dump_documents, read_documents
 from brokers.core.units.durations import LONGEST_S, format_rule_duration
 from brokers.core.units.patterns import escape_glob
-from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.metrics import NAME_FIELDS, Kind
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking, parse_chart_url
 from dashboard.charts.plots.limits import parse_limits
 from dashboard.charts.queries.chart_series import resolve_requested_series
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.visible_patterns import build_pattern_check
-from dashboard.dashboards.document import IDENTITY, DashboardDocument, PanelDocument
+from dashboard.dashboards.document import DashboardDocument, PanelDocument
 from dashboard.dashboards.models import Dashboard, Panel, ProblemFilter
 from dashboard.dashboards.queries import Viewer
 
@@ -73,7 +73,7 @@ def _dump_series(viewer: Viewer, series: ChartSeries | TopRanking) -> dict[str, 
         broker=series.broker_id and viewer.broker_names[series.broker_id],
     )
     if isinstance(series, ChartSeries):
-        return fields | {field: getattr(series, field) for field in IDENTITY[series.kind]}
+        return fields | {field: getattr(series, field) for field in NAME_FIELDS[series.kind]}
     return fields | _omit_none(
         vhost=series.vhost,
         **{name: value or None for name, value in series.selection.to_fields("pattern").items()},

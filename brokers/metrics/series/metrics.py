@@ -24,6 +24,16 @@ class Kind(StrEnum):
     QUEUE = "queue"
 
 
+# The fields that identify an object of each kind, besides its broker.
+NAME_FIELDS: dict[Kind, tuple[str, ...]] = {
+    Kind.BROKER: (),
+    Kind.NODE: ("name",),
+    Kind.VHOST: ("vhost",),
+    Kind.EXCHANGE: ("vhost", "name"),
+    Kind.QUEUE: ("vhost", "name"),
+}
+
+
 class MetricType(StrEnum):
     """The type of a stored metric: gauge, counter or state."""
 

@@ -11,7 +11,7 @@ from pydantic import Field
 from brokers.core.clock import HOUR_MS
 from brokers.core.units.times import parse_time_ms
 from brokers.metrics.registry import list_metric_names
-from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.metrics import NAME_FIELDS, Kind
 from brokers.metrics.series.read import DEFAULT_POINTS
 from dashboard.common.api.metric_names import list_default_metrics
 from dashboard.core.api.errors import ProblemError
@@ -204,26 +204,17 @@ def parse_time_range(from_: str, to: str, now_ms: int) -> tuple[int, int, dict[s
     return start_ms, end_ms, errors
 
 
-_TAKES: dict[Kind, tuple[str, ...]] = {
-    Kind.BROKER: (),
-    Kind.NODE: ("name",),
-    Kind.VHOST: ("vhost",),
-    Kind.EXCHANGE: ("vhost", "name"),
-    Kind.QUEUE: ("vhost", "name"),
-}
-
-
 def _validate_object_names(query: SeriesQuery, form: SeriesFormat) -> dict[str, str]:
     errors: dict[str, str] = {}
     for field in ("vhost", "name"):
         names: list[str] = getattr(query, field)
-        if field not in _TAKES[query.kind]:
+        if field not in NAME_FIELDS[query.kind]:
             if names:
                 errors[field] = f"A series of kind {query.kind} does not accept a {field}."
         elif form is SeriesFormat.JSON and not names:
             errors[field] = f"A series of kind {query.kind} requires a {field}."
         elif form is SeriesFormat.JSON and len(names) > 1:
             errors[field] = f"JSON supports only one {field}. Use format=jsonl or format=csv for several."
-    if not errors and query.name and "vhost" in _TAKES[query.kind] and len(query.vhost) != 1:
+    if not errors and query.name and "vhost" in NAME_FIELDS[query.kind] and len(query.vhost) != 1:
         errors["vhost"] = "Specify exactly one vhost when you specify names."
     return errors

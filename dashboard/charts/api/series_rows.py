@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from brokers.metrics.read import SeriesByObject, read_metrics, read_metrics_by_object
 from brokers.metrics.registry import list_metric_names
-from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.metrics import NAME_FIELDS, Kind
 from dashboard.accounts.api.streaming import BrokenOffError, encode_csv_error
 from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
 from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest
@@ -274,14 +274,7 @@ def escape_spreadsheet_formula(text: str) -> str:
 
 
 def _get_name_fields(kind: Kind, named: ObjectName) -> dict[str, str]:
-    fields = {
-        Kind.BROKER: {},
-        Kind.NODE: {"name": named.name},
-        Kind.VHOST: {"vhost": named.vhost},
-        Kind.EXCHANGE: {"vhost": named.vhost, "name": named.name},
-        Kind.QUEUE: {"vhost": named.vhost, "name": named.name},
-    }
-    return fields[kind]
+    return {field: getattr(named, field) for field in NAME_FIELDS[kind]}
 
 
 def _encode_json_line(fields: dict[str, object]) -> bytes:
