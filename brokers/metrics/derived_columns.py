@@ -27,7 +27,7 @@ from brokers.metrics.exits.columns import compute_failure_columns
 from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.lag import time_lag_tracker
 from brokers.metrics.lag.time_lag import LagSource
-from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.collected import COLLECTED
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.slots import ObjectIndex
@@ -94,9 +94,7 @@ def add_derived_columns(
     failures: dict[str, Column] = run_part(FAILURES_PART, broker_id, compute_failures, default={})
     columns |= failures
     _mark_lag_in_loops(columns)
-    table = snapshot.table(Kind.QUEUE)
-    queues = Table(table.slots, {**table.columns, **columns})
-    return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
+    return snapshot.with_columns(Kind.QUEUE, columns)
 
 
 def _compute_lag(broker_id: int, snapshot: Snapshot, directory: ObjectIndex, facts: PollInputs) -> _Lag:

@@ -84,11 +84,8 @@ def discard_incomplete_outflow_counters(
         blind = left & ~queues.streams & (tracker.watch.has_recent_traffic("entered") is not False)
     codes = np.where(left, float(MissedTraffic.LEAVING), 0.0) + np.where(blind, float(MissedTraffic.ENTERING), 0.0)
     broker = snapshot.table(Kind.BROKER)
-    told_every = {INTERVAL: np.full(len(broker.slots), every_ms / 1000)}
-    tables = {**snapshot.tables, Kind.BROKER: Table(broker.slots, {**broker.columns, **told_every})}
-    return _discard_incomplete_queue_counters(
-        replace(snapshot, tables=tables), Table(table.slots, columns), codes
-    ), every_ms
+    snapshot = snapshot.with_columns(Kind.BROKER, {INTERVAL: np.full(len(broker.slots), every_ms / 1000)})
+    return _discard_incomplete_queue_counters(snapshot, Table(table.slots, columns), codes), every_ms
 
 
 def discard_incomplete_publish_counters(snapshot: Snapshot, directory: ObjectIndex) -> Snapshot:

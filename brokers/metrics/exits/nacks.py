@@ -12,7 +12,7 @@ import numpy as np
 
 from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.exits.routes import ExitRoutes, ExitSettings
-from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.current import build_reorder_function
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
@@ -37,11 +37,8 @@ def add_nack_rates(directory: ObjectIndex, snapshot: Snapshot) -> Snapshot:
         return snapshot
     # A vhost whose rate is unknown must not hide the nacks of the others.
     total = np.nansum(rates) or rates.sum()
-    tables = {
-        Kind.VHOST: Table(vhosts.slots, {**vhosts.columns, "nack_rate": rates}),
-        Kind.BROKER: Table(broker.slots, {**broker.columns, "nack_rate": np.full(len(broker.slots), total)}),
-    }
-    return Snapshot(snapshot.at_ms, {**snapshot.tables, **tables}, snapshot.complete)
+    snapshot = snapshot.with_columns(Kind.VHOST, {"nack_rate": rates})
+    return snapshot.with_columns(Kind.BROKER, {"nack_rate": np.full(len(broker.slots), total)})
 
 
 def _load_rates(directory: ObjectIndex, snapshot: Snapshot) -> Floats | None:

@@ -14,7 +14,7 @@ value. Other columns use float64, and NaN marks an unknown value.
 import math
 import threading
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
@@ -74,6 +74,10 @@ class Snapshot:
     def table(self, kind: Kind) -> Table:
         """Return the table for a kind of object, or an empty table if there is none."""
         return self.tables.get(kind, EMPTY)
+
+    def with_columns(self, kind: Kind, columns: Mapping[str, NDArray[np.float64]]) -> Snapshot:
+        table = self.table(kind)
+        return replace(self, tables={**self.tables, kind: Table(table.slots, {**table.columns, **columns})})
 
 
 class _Column(msgspec.Struct, array_like=True):

@@ -11,7 +11,7 @@ from brokers.metrics.consumer_states.queue_trends import Floats
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.consumer_states.streams.positions import MISSING_MS, Position, StreamPositions
 from brokers.metrics.consumer_states.work_hints import WorkHints
-from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.metrics import Kind
 
@@ -104,13 +104,11 @@ def add_unread_messages(snapshot: Snapshot, listed: Mapping[int, float], reading
     known = [*listed.items(), *((one.row, one.lag) for one in readings if not np.isnan(one.lag))]
     if not known:
         return snapshot
-    table = snapshot.table(Kind.QUEUE)
-    lag = table.column("stream_lag").copy()
+    lag = snapshot.table(Kind.QUEUE).column("stream_lag").copy()
     for row, messages in known:
         reported: float = lag[row]
         lag[row] = np.fmax(reported, messages)
-    queues = Table(table.slots, {**table.columns, "stream_lag": lag})
-    return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
+    return snapshot.with_columns(Kind.QUEUE, {"stream_lag": lag})
 
 
 def correct_consumer_states(columns: dict[str, Floats], readings: list[StoppedReading], hints: WorkHints) -> None:
