@@ -64,19 +64,15 @@ def read_metrics(
     """
     measures = _resolve_metrics(kind, names)
     together = len(set(slots)) > 1
-    each = [
-        measure.name
-        for measure in measures
-        if together and measure.over in {MetricAggregation.MAX, MetricAggregation.MIN}
-    ]
+    extremes = [one for one in measures if together and one.over in {MetricAggregation.MAX, MetricAggregation.MIN}]
+    summed = [one for one in measures if one not in extremes]
     step = step_ms or max(1, (end_ms - start_ms) // DEFAULT_POINTS)
     lead = _compute_slope_lookback_ms(measures, step)
-    stored = _list_required_series([measure for measure in measures if measure.name not in each])
+    stored = _list_required_series(summed)
     history = series.read_series(broker_id, kind, slots, stored, start_ms - lead, end_ms, step_ms=step)
     inside = history.times_ms >= start_ms
-    values, low, high = _build_metric_columns(measures, history, each, inside)
+    values, low, high = _build_metric_columns(summed, history, inside)
     times = history.times_ms[inside]
-    extremes = [measure for measure in measures if measure.name in each]
     streams = _find_streams_to_exclude(broker_id, kind, slots, measures)
     if streams:
         queues = [slot for slot in slots if slot not in streams]
@@ -122,7 +118,7 @@ def read_metrics_by_object(
         # Polls were late, so the first slopes need an earlier sample.
         history = read(start_ms - LATE_SLOPE_MS, end_ms)
     inside = history.times_ms >= start_ms
-    values, low, high = _build_metric_columns(measures, history, (), inside)
+    values, low, high = _build_metric_columns(measures, history, inside)
     streams = _find_streams_to_exclude(broker_id, kind, slots, measures)
     if streams:
         rows = np.isin(history.slots, list(streams))[:, None]
@@ -213,15 +209,12 @@ def _compute_slope_window_ms(measure: MetricDefinition, step_ms: int) -> int:
 def _build_metric_columns(
     measures: Sequence[MetricDefinition],
     history: Series | SeriesByObject,
-    elsewhere: Sequence[str],
     inside: NDArray[np.bool_],
 ) -> tuple[dict[str, Values], dict[str, Values], dict[str, Values]]:
     values: dict[str, Values] = {}
     low: dict[str, Values] = {}
     high: dict[str, Values] = {}
     for measure in measures:
-        if measure.name in elsewhere:
-            continue
         if measure.form is not Form.DERIVED:
             columns = history.values[measure.name], history.low[measure.name], history.high[measure.name]
         else:

@@ -146,12 +146,8 @@ def _add_snapshots_to_accumulator(
     certain = 0
     for targets, column in _iter_snapshot_columns(slots, metric, tables):
         if column is not None and len(column):
-            is_known = ~np.isnan(column)
-            certain += int(is_known.any())
-            folded.add(
-                targets,
-                MetricSamples(column, column, column, np.where(is_known, column, 0.0), is_known.astype(np.float64)),
-            )
+            certain += int(not np.isnan(column).all())
+            folded.add(targets, build_gauge_samples(column))
     return certain
 
 

@@ -30,22 +30,15 @@ def choose_resolution_per_subrange(
     """
     rest: list[_Interval] = [(start_ms, end_ms)]
     stretches: list[TimeRangeWithResolution] = []
-
-    def assign_resolution_to_remaining_ranges(level: Level) -> None:
-        nonlocal rest
+    finer = [level for level in reversed(Level) if level <= wish]
+    coarser = [level for level in Level if level > wish]
+    for level in (*finer, *coarser):
         # The first uncovered part is often the time before the history starts, far from the others.
         ranges = [(part[0][0], part[-1][1]) for part in (rest[:1], rest[1:]) if part]
         windows = sorted({window for from_ms, until_ms in ranges for window in load_windows(level, from_ms, until_ms)})
         for run in _merge_adjacent_ranges([TimeRangeWithResolution(level, *window) for window in windows]):
             taken, rest = _split_ranges_at_window_bounds(rest, (run.start_ms, run.end_ms))
             stretches.extend(TimeRangeWithResolution(level, *part) for part in taken)
-
-    for level in sorted(Level, reverse=True):
-        if level <= wish:
-            assign_resolution_to_remaining_ranges(level)
-    for level in sorted(Level):
-        if level > wish:
-            assign_resolution_to_remaining_ranges(level)
     stretches.extend(TimeRangeWithResolution(Level.RAW, *part) for part in rest)
     return _merge_adjacent_ranges(sorted(stretches, key=lambda stretch: stretch.start_ms))
 

@@ -169,14 +169,12 @@ def get_reference_time_for_expiry_ms(log: CompactableSnapshots, spans: Sequence[
         + [row.at_ms for row in log.rows if row.at_ms <= log.newest_ms]
         + [min(span.end_ms, log.newest_ms) for span in spans if span.level is Level.RAW]
     )
-    believed = log.newest_ms
     for later, earlier in zip(reversed(ends), reversed(ends[:-1]), strict=False):
         if log.newest_ms - later > _BELIEVED_MS:
             break
         if later - earlier > _HOLE_MS:
-            believed = earlier
-            break
-    return believed
+            return earlier
+    return log.newest_ms
 
 
 def find_expired_history_periods(spans: Sequence[HistoryPeriodRow], retention: Retention, now_ms: int) -> list[int]:
