@@ -28,7 +28,7 @@ from dashboard.charts.api.series_request import (
     negotiate_format,
     parse_series_query,
 )
-from dashboard.charts.api.series_rows import SeriesExport, build_writer, generate_export, get_content_type
+from dashboard.charts.api.series_rows import SeriesExport, build_writer, generate_export
 from dashboard.common.api.metric_names import get_metric_unit
 from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.core.api.schemas import (
@@ -142,8 +142,8 @@ def _build_streaming_response(
     export = SeriesExport(broker.pk, query.kind, subject, spec, form, query.spread)
     plain_name = re.sub(r"[^A-Za-z0-9-]+", "-", broker.name).strip("-")[:40] or "broker"
     name = f"{plain_name}-{query.kind}-{spec.start_ms // 1000}-{spec.end_ms // 1000}.{form}"
-    pieces, encode_error = generate_export(export), build_writer(export).encode_error
-    return build_download_response(request, person, pieces, get_content_type(form), name, encode_error=encode_error)
+    pieces, writer = generate_export(export), build_writer(export)
+    return build_download_response(request, person, pieces, writer.content_type, name, encode_error=writer.encode_error)
 
 
 def _build_json_response(

@@ -118,11 +118,6 @@ def generate_export(export: SeriesExport) -> Iterator[bytes]:
     yield writer.encode_footer(count, resolution_ms)
 
 
-def get_content_type(form: SeriesFormat) -> str:
-    """Return the media type of a streaming format."""
-    return (_CsvWriter if form is SeriesFormat.CSV else _JsonLinesWriter).content_type
-
-
 def _read_chunk(export: SeriesExport, piece: ExportChunk) -> SeriesByObject:
     subject, spec = export.subject, export.spec
     if not subject.summed:

@@ -154,16 +154,6 @@ def get_series_color(number: int) -> str:
     return f"--x-{number % PALETTE_SIZE}"
 
 
-def filter_chart_metrics_by_kind(figure: ChartDefinition, kind: Kind) -> ChartDefinition | None:
-    """Return a copy of a chart with only the metrics that exist for an object type, such as queues.
-
-    Return None if none of the chart's metrics exist for that type.
-    """
-    names = list_readable_metric_names(kind)
-    traces = tuple(trace for trace in figure.traces if trace.metric in names)
-    return msgspec.structs.replace(figure, traces=traces) if traces else None
-
-
 def get_queue_chart_definitions() -> tuple[ChartDefinition, ...]:
     """Return a queue's depth, consumer lag, rate and failure charts."""
     figures = _filter_charts_by_object_kind((WAITING, LAG, FLOW), Kind.QUEUE)
@@ -179,9 +169,14 @@ def get_broker_chart_definitions(kind: Kind) -> tuple[ChartDefinition, ...]:
 
 
 def _filter_charts_by_object_kind(figures: Iterable[ChartDefinition], kind: Kind) -> tuple[ChartDefinition, ...]:
-    return tuple(
-        kept for kept in (filter_chart_metrics_by_kind(figure, kind) for figure in figures) if kept is not None
-    )
+    """Remove the metrics that this kind of object lacks, and the charts that have none left."""
+    names = list_readable_metric_names(kind)
+    kept = []
+    for figure in figures:
+        traces = tuple(trace for trace in figure.traces if trace.metric in names)
+        if traces:
+            kept.append(msgspec.structs.replace(figure, traces=traces))
+    return tuple(kept)
 
 
 def list_metrics_in_charts(figures: Iterable[ChartDefinition]) -> tuple[str, ...]:
