@@ -66,7 +66,6 @@ def compute_backlog_growth_rate(present: LatestSnapshot, kind: Kind, span_s: int
 
 
 def _get_statistics_interval_ms(present: LatestSnapshot) -> int:
-    """Return how often the broker updates queue depths, in milliseconds."""
     every_s = present.table(Kind.BROKER).get_value(0, "statistics_interval")
     return BEAT_MS if np.isnan(every_s) else round(1000 * every_s)
 

@@ -93,10 +93,7 @@ def compute_latest_slope(
 
 
 def _find_next_known_index(is_known: NDArray[np.bool_]) -> NDArray[np.intp]:
-    """For each position, return the index of the next known value, or the array's length if there is none.
-
-    A position with a known value returns its own index.
-    """
+    """For each position, return the index of the first known value from there on, or the length if there is none."""
     count = is_known.shape[-1]
     place = np.where(is_known, np.arange(count), count)
     return np.minimum.accumulate(place[..., ::-1], axis=-1)[..., ::-1]
@@ -117,7 +114,6 @@ def _count_value_changes(values: Values, is_known: NDArray[np.bool_]) -> NDArray
 
 
 def convert_to_per_minute_rate(pace: Values) -> Values:
-    """Convert a per-second rate to a per-minute rate."""
     return pace * 60.0
 
 

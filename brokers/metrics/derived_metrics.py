@@ -20,11 +20,7 @@ _define_derived_metric = partial(MetricDefinition, form=Form.DERIVED, over=Metri
 
 
 def _compute_bounds_for_total_messages(low: Columns, high: Columns) -> tuple[Values, Values]:
-    """Return lower and upper bounds for the total message count.
-
-    The total is a sum of several counts, so its bounds are the sums of their minimums and of their maximums. The true
-    range may be narrower, because the counts can peak at different times.
-    """
+    """The true range may be narrower, because the counts that make up the total can peak at different times."""
     return compute_total_messages(low), compute_total_messages(high)
 
 
@@ -41,10 +37,7 @@ def _build_sum_formula(first: str, second: str) -> Callable[[Columns], Values]:
 
 
 def _build_bounds_formula_for_sum(first: str, second: str) -> Callable[[Columns, Columns], tuple[Values, Values]]:
-    """Return a function that computes lower and upper bounds for the sum of two metrics.
-
-    The true range may be narrower, because the metrics can peak at different times.
-    """
+    """The true range may be narrower, because the two metrics can peak at different times."""
     return lambda low, high: (low[first] + low[second], high[first] + high[second])
 
 

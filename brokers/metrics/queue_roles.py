@@ -62,8 +62,6 @@ _decoder = msgspec.json.Decoder(_Definition)
 
 @dataclass(slots=True)
 class RoleCache:
-    """Caches the classification of a broker's queues (stream, dead-letter queue and so on)."""
-
     _revision: int = -1
     _directory: ObjectIndex | None = None
     # The arrays are ordered by `_slots`, which is ascending.
@@ -74,10 +72,6 @@ class RoleCache:
     _known: dict[int, tuple[bytes, int, float]] = field(default_factory=dict)
 
     def get_roles(self, directory: ObjectIndex, slots: NDArray[np.uint32]) -> QueueRoles:
-        """Classify the given queues as streams, dead-letter queues, delay queues and so on.
-
-        A queue that is missing from `directory` gets no classification.
-        """
         if self._revision != directory.revision or self._directory is not directory:
             self._reload_definitions(directory)
         align = build_reorder_function(self._slots, slots)
@@ -134,8 +128,5 @@ _caches = BrokerCache(lambda _: RoleCache())
 
 
 def get_queue_roles(directory: ObjectIndex, slots: NDArray[np.uint32]) -> QueueRoles:
-    """Classify the given queues as streams, dead-letter queues, delay queues and so on.
-
-    `slots` holds the queue IDs. The queue definitions are read from `directory`, which must be up to date.
-    """
+    """Classify the queues with these IDs. `directory` must be up to date, and a queue that it lacks gets no role."""
     return _caches[directory.broker_id].get_roles(directory, slots)

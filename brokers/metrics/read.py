@@ -104,11 +104,7 @@ def read_metrics_by_object(
     points: int = DEFAULT_POINTS,
     context_ms: int | None = None,
 ) -> SeriesByObject:
-    """Return the history of the named metrics separately for each object.
-
-    Computing the first rate requires a sample from before `start_ms`. `context_ms` limits how far back to look for that
-    sample.
-    """
+    """Return each object's history. `context_ms` limits how far before `start_ms` to read for the first rate."""
     measures = _resolve_metrics(kind, names)
     step = step_ms or max(1, (end_ms - start_ms) // points)
     stored, lead = _list_required_series(measures), _compute_slope_lookback_ms(measures, step)
@@ -166,10 +162,7 @@ def read_ranking_values(
 def _find_streams_to_exclude(
     broker_id: int, kind: Kind, slots: Sequence[int], measures: Sequence[MetricDefinition]
 ) -> frozenset[int]:
-    """Return the IDs of the streams to exclude from backlog growth metrics.
-
-    Streams have no backlog.
-    """
+    """Return the IDs of the streams to exclude from growth metrics, because streams have no backlog."""
     if kind is not Kind.QUEUE or not any(measure.span_s for measure in measures):
         return frozenset()
     return select_stream_ids(broker_id, slots)
@@ -199,10 +192,7 @@ def _compute_slope_lookback_ms(measures: Sequence[MetricDefinition], step_ms: in
 
 
 def _compute_slope_window_ms(measure: MetricDefinition, step_ms: int) -> int:
-    """Return the length of the time window used to compute a metric's slope.
-
-    The window is always long enough for two data points.
-    """
+    """The window is always long enough for two data points."""
     return max(measure.span_s * 1000 + min(step_ms, 60_000), 2 * step_ms + step_ms // 2)
 
 
@@ -254,10 +244,7 @@ def _iter_min_or_max_across_objects(
     end_ms: int,
     step_ms: int,
 ) -> Iterator[tuple[str, tuple[Values, Values, Values]]]:
-    """Yield each metric's history, aggregated over the given objects.
-
-    Each data point is the lowest or the highest value among the objects, depending on the metric's definition.
-    """
+    """Yield each metric's history as the lowest or highest value among the objects, depending on its definition."""
     if not measures or not len(times_ms):
         yield from ((measure.name, (np.empty(0), np.empty(0), np.empty(0))) for measure in measures)
         return

@@ -174,7 +174,6 @@ def list_metrics(kind: Kind) -> tuple[MetricDefinition, ...]:
 
 
 def get_metric_definition(kind: Kind, name: str) -> MetricDefinition | None:
-    """Return a metric's definition, or None if this kind of object has no such metric."""
     return _REGISTRY[kind].get(name)
 
 

@@ -17,10 +17,7 @@ _MARK = b'"type":"stream"'
 
 
 def is_stream(detail: bytes) -> bool:
-    """Return whether a queue is a stream, given its stored JSON definition.
-
-    For speed, this searches the bytes instead of parsing the JSON.
-    """
+    """Check a queue's stored JSON definition. Searching the bytes is faster than parsing them."""
     return _MARK in detail
 
 

@@ -31,14 +31,10 @@ class _Title(Text):
 
 
 class NameForm(Form):
-    """A dashboard's name."""
-
     name = _Title("Name", required=True)
 
 
 class PanelTitleForm(Form):
-    """A panel's title."""
-
     title = _Title("Panel title", "Leave it empty to name the panel after its content.")
 
 

@@ -102,10 +102,7 @@ class QueuePoll:
     hints: WorkHints | None = None
 
     def has_incomplete_counters(self, what: MissedTraffic) -> Flags:
-        """Return a mask of the queues whose counters are incomplete.
-
-        `what` selects whether to check the counters for incoming or for outgoing messages.
-        """
+        """Return a mask of the queues whose counters miss incoming or outgoing messages, depending on `what`."""
         if self.uncounted is None:
             return np.zeros(len(self.slots), dtype=np.bool_)
         flags: Flags = (np.nan_to_num(self.uncounted).astype(np.int64) & what) > 0
@@ -125,14 +122,11 @@ class QueueTrends:
     paces: Table | None = None
 
     def get_max_ms_between_polls(self) -> float:
-        """Return how long the trends stay valid without a new poll, in milliseconds."""
+        """Return how long the trends stay valid without a new poll."""
         return max(FORGET_MS, _GAP_POLLS * self.span_ms)
 
     def get_trends_for_queues(self, slots: Slots) -> dict[str, Floats]:
-        """Return the trend columns for the given queues, with initial values for new queues.
-
-        The arrays may be shared, so don't modify them.
-        """
+        """Return the queues' trend columns, with initial values for new queues. Don't modify the shared arrays."""
         if len(self.slots) == len(slots) and np.array_equal(self.slots, slots):
             return dict(self.columns)
         align = build_reorder_function(self.slots, slots)
@@ -141,10 +135,7 @@ class QueueTrends:
 
 @dataclass(frozen=True, slots=True)
 class QueueChanges:
-    """The changes in each queue since the previous poll.
-
-    Boolean fields are false if there is not enough data to tell.
-    """
+    """The changes in each queue since the previous poll. Boolean fields are false if there is too little data."""
 
     tick: QueuePoll
     span_s: float
@@ -175,10 +166,7 @@ class QueueChanges:
 
 
 def build_initial_trends(at_ms: int, slots: Slots, consumers: Floats, read_ms: int) -> QueueTrends:
-    """Create initial queue trends that contain only consumer counts.
-
-    `read_ms` is the time when the counts were fetched.
-    """
+    """Create queue trends that contain only the consumer counts, which were fetched at `read_ms`."""
     columns = {name: np.full(len(slots), start) for name, start in _START.items()}
     columns["consumers"] = consumers.astype(np.float64)
     columns["consumers_ms"] = np.where(np.isnan(consumers), np.nan, float(read_ms))
@@ -353,10 +341,7 @@ def _track_backlog(m: dict[str, Floats], now: QueueChanges) -> None:
 
 
 def _track_consumers_at_prefetch_limit(m: dict[str, Floats], now: QueueChanges) -> None:
-    """Track whether each queue's consumers have reached their prefetch limit.
-
-    This is assumed if the number of unacked messages stays about the same while more messages are ready for delivery.
-    """
+    """Consumers are assumed to be at their limit if the unacked count stays steady while more messages are ready."""
     steady = np.abs(now.unacked - m["unacked"]) <= 0.1 * now.unacked
     full = now.attended & steady & (now.unacked > 0) & (now.ready > 0) & (m["ready"] > 0)
     m["full"] = np.where(full, m["full"] + 1, 0)
@@ -392,9 +377,7 @@ def save_poll_values(m: dict[str, Floats], now: QueueChanges, named: Floats) -> 
 
 
 def get_typical_peak(m: Mapping[str, Floats], name: str) -> Floats:
-    """Return the typical peak value of the statistic `name` for each queue.
-
-    The highest recent value may be an outlier, so the second highest is used. The available statistics are:
+    """Return each queue's second-highest recent value of `name`, because the highest may be an outlier.
 
     - `rest`: the number of consecutive polls in which the queue was empty and idle.
     - `swing`: how far the backlog rose before it fell again.

@@ -19,11 +19,7 @@ _EARLY = 0.9
 
 @dataclass(frozen=True, slots=True)
 class ConsumerStateHistory:
-    """The data that is kept between polls to compute consumer states.
-
-    `memory` holds the queue trends. If polls were skipped because the broker had not yet updated its statistics,
-    `since` holds their metrics.
-    """
+    """The queue trends (`memory`), and the metrics of polls that were skipped between statistics updates (`since`)."""
 
     memory: QueueTrends = field(default_factory=QueueTrends)
     since: QueuePoll | None = None
@@ -34,11 +30,7 @@ class ConsumerStateHistory:
 def process_poll(
     paced: ConsumerStateHistory, poll: QueuePoll, every_ms: int = BEAT_MS
 ) -> tuple[ConsumerStateHistory, Floats]:
-    """Process a poll, and return the updated history and each queue's consumer state.
-
-    The states are recomputed only once per statistics interval (`every_ms`). Polls in between return the previous
-    states.
-    """
+    """Return the updated history and each queue's consumer state, which is recomputed only once per `every_ms`."""
     if paced.since is not None:
         poll = _carry_forward_missing_metrics(poll, paced.since)
     apart_ms = poll.at_ms - paced.memory.at_ms

@@ -114,7 +114,6 @@ def _find_healthy_queues(m: dict[str, Floats], now: QueueChanges) -> Flags:
 
 
 def _find_queues_without_consumers(now: QueueChanges) -> Flags:
-    """Return a mask of the queues that have ready messages but no consumers."""
     alone: Flags = now.has_figures & (now.consumers == 0) & (now.ready > 0) & ~now.tick.streams
     return alone
 

@@ -223,10 +223,7 @@ def _iter_snapshots(ids: Sequence[int], metrics: frozenset[str]) -> Iterator[Sna
 
 
 def _load_initial_consumer_counts(broker_id: int, since_ms: int) -> QueueTrends:
-    """Create initial queue trends from the last consumer counts that were stored before `since_ms`.
-
-    If consumer counts are fetched in every poll, no initial counts are needed, and empty trends are returned.
-    """
+    """Create trends from the last consumer counts before `since_ms`, or empty ones if every poll fetches them."""
     intervals = load_metric_intervals(broker_id)
     every_ms = intervals.get(f"{Kind.QUEUE}.consumers", 0)
     if not every_ms:

@@ -52,10 +52,7 @@ class DepthIntervalEstimator:
         self.changed_ms = np.where(changed, float(at_ms), changed_ms)
 
     def estimate_interval_ms(self, before_ms: int = BEAT_MS) -> int:
-        """Return how often the broker updates queue depths, in milliseconds.
-
-        If there were too few recent changes to tell, return the previous estimate, `before_ms`.
-        """
+        """Return how often the broker updates queue depths, or the previous estimate if too few changed recently."""
         if not self.spans:
             return before_ms
         shortest = min(span for _, span, _ in self.spans)

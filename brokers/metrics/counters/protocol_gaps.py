@@ -113,7 +113,6 @@ def discard_incomplete_publish_counters(snapshot: Snapshot, directory: ObjectInd
 def _discard_incomplete_vhost_and_exchange_counters(
     tracker: _Tracker, snapshot: Snapshot, directory: ObjectIndex, uncounted: Floats
 ) -> Snapshot:
-    """Return the snapshot with vhost and exchange counters set to NaN if they are incomplete."""
     codes, home = uncounted.astype(np.int64), get_queue_roles(directory, snapshot.table(Kind.QUEUE).slots).vhosts
     lacking = {what: np.unique(home[(codes & what) > 0]).tolist() for what in MissedTraffic}
     paces = {

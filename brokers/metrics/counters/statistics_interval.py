@@ -39,5 +39,4 @@ class QueueCounters:
 
     @property
     def max_depth_age_ms(self) -> int:
-        """The maximum age of a queue depth reported by the broker, in milliseconds."""
         return self.every_ms + _LATER_MS

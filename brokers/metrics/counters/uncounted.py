@@ -114,10 +114,7 @@ class ProtocolHistory:
         return bool(now != before or (now > 0 and last_ms - first_ms < SURE_MS))
 
     def compute_rate(self, name: str) -> float:
-        """Return how fast the counter `name` has recently increased, in messages per second.
-
-        A rate needs at least two samples. Until then, return infinity if the counter is above zero, and 0 otherwise.
-        """
+        """Return a counter's recent increase per second. With one sample, it is infinite for a nonzero counter."""
         if len(self.protocols) < 2:
             return np.inf if self.has_recent_traffic(name) else 0.0
         (first_ms, first), (last_ms, last) = self.protocols[0], self.protocols[-1]

@@ -82,11 +82,7 @@ def _update_smoothed_rate(sums: CounterHistory, key: tuple[int, str], now: float
 def discard_incomplete_exchange_counters(
     sums: CounterHistory, table: Table, at_ms: int, where: NDArray[np.bool_]
 ) -> Table:
-    """Set the publish counters of seemingly idle exchanges to NaN, because they may have uncounted traffic.
-
-    An exchange seems idle if its counter hasn't changed recently. Only the exchanges selected by the mask `where` are
-    checked.
-    """
+    """Set the publish counters in `where` to NaN if they haven't changed recently, because they may miss traffic."""
     published = table.columns.get("published")
     if published is None or not where.any():
         return table

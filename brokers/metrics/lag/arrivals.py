@@ -24,10 +24,7 @@ _GROW = 64
 
 
 def wrap_to_uint32(values: Floats) -> Counts:
-    """Convert message counts to unsigned 32-bit integers, wrapping around on overflow.
-
-    The input values are rounded first, and must fit in a signed 64-bit integer.
-    """
+    """Round message counts, and wrap them around on overflow. They must fit in a signed 64-bit integer."""
     return np.rint(values).astype(np.int64).astype(np.uint32)
 
 
@@ -36,10 +33,7 @@ def _subtract_with_wraparound(later: Counts, earlier: Counts) -> Floats:
 
 
 class ArrivalHistory:
-    """A history of the total number of messages that each of a broker's queues has received.
-
-    The history is a table with one row per checkpoint (a point in time) and one column per queue.
-    """
+    """The total number of messages that each queue has received, with a row per checkpoint and a column per queue."""
 
     def __init__(self) -> None:
         self.slots: NDArray[np.uint32] = np.empty(0, dtype=np.uint32)
@@ -53,11 +47,7 @@ class ArrivalHistory:
         return len(self.times_ms)
 
     def append(self, at_ms: int, counts: Counts) -> None:
-        """Record a new checkpoint with the total number of messages that each queue has received.
-
-        Older checkpoints are thinned out to save memory. Raises ValueError if `at_ms` is not later than the last
-        checkpoint.
-        """
+        """Add a checkpoint and thin out older ones. Raises ValueError unless `at_ms` is later than the last one."""
         if self.times_ms and at_ms <= self.times_ms[-1]:
             raise ValueError("moments must ascend")
         if not self._free:
@@ -70,11 +60,7 @@ class ArrivalHistory:
         self._drop_redundant_checkpoints(at_ms)
 
     def set_tracked_queues(self, slots: NDArray[np.uint32], before: Counts) -> None:
-        """Replace the set of tracked queues with the queues whose IDs are in `slots`.
-
-        Queues that were already tracked keep their history. The history of each new queue is filled with its count from
-        `before`.
-        """
+        """Track only the queues in `slots`. The history of a new queue is filled with its count from `before`."""
         if np.array_equal(slots, self.slots):
             return
         old, new = find_common_indexes(self.slots, slots)
@@ -119,10 +105,7 @@ class ArrivalHistory:
             self._counts[self._rows[place], where] = counts_then + wrap_to_uint32(grown * np.minimum(share, 1.0))
 
     def clamp_history_to_current_counts(self, where: NDArray[np.intp], counts: Counts) -> None:
-        """Cap each queue's past arrival counts at its current count, so that the history never decreases.
-
-        `where` holds the indexes of the queues to check.
-        """
+        """Cap the past counts of the queues at the indexes `where`, so that their history never decreases."""
         for row in reversed(self._rows[:-1]):
             stored = self._counts[row, where]
             above = (stored - counts).astype(np.int32) > 0

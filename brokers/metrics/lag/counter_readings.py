@@ -64,10 +64,7 @@ def update_or_extrapolate_counter(
 def correct_extrapolated_counts(
     recent: list[Counted], restated: NDArray[np.bool_], since_ms: Floats, net_then: Floats, net: Floats, at_ms: int
 ) -> None:
-    """Correct the counts in `recent` that were extrapolated while the counters were not being fetched.
-
-    The new values are interpolated between the previous real reading and the current one.
-    """
+    """Replace the extrapolated counts in `recent` by interpolating between the last two real readings."""
     if not restated.any():
         return
     since_ms = np.where(restated, since_ms, float(at_ms))

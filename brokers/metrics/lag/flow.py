@@ -46,10 +46,7 @@ class QueueFlow:
 
     @property
     def total_inflow(self) -> Floats:
-        """The running total of messages that have entered each queue.
-
-        The total doesn't start at zero, so only the difference between two values is meaningful.
-        """
+        """The running total of messages that have entered each queue. It doesn't start at zero, so use differences."""
         return np.rint(self.state.published.total + self.state.extra)
 
     @property
@@ -99,7 +96,6 @@ class QueueFlow:
         return maximum(least, 0.0), maximum(most, behind)
 
     def reset_estimates(self, where: NDArray[np.bool_]) -> None:
-        """Discard the inflow and outflow estimates of the queues selected by the mask `where`."""
         state = self.state
         state.surplus = np.where(where, np.nan, state.surplus)
         state.empty_ms = np.where(where, -np.inf, state.empty_ms)
@@ -139,10 +135,7 @@ class FlowUpdate:
 
 
 def update_flow_estimates(flow: QueueFlow, reading: QueueCounters) -> FlowUpdate:
-    """Update each queue's estimated inflow and outflow from a new poll.
-
-    Raises ValueError if the poll is not newer than the previous one.
-    """
+    """Update each queue's estimated inflow and outflow. Raises ValueError unless the poll is newer than the last."""
     if reading.at_ms <= flow.at_ms:
         raise ValueError("readings must ascend")
     first, before_ms = not flow.at_ms, flow.at_ms
@@ -195,10 +188,7 @@ def _update_publish_and_ack_counters(state: FlowState, reading: QueueCounters, b
 
 
 def _restore_saved_estimates(state: FlowState, where: NDArray[np.bool_]) -> None:
-    """Roll back the flow estimates to their values at the last real counter reading.
-
-    Only the queues selected by the mask `where` are affected.
-    """
+    """Roll back the estimates of the queues in `where` to their values at the last real counter reading."""
     state.surplus = np.where(where, state.surplus_read, state.surplus)
     state.extra = np.where(where, state.extra_read, state.extra)
     state.low = np.where(where, state.low_read, state.low)
@@ -215,11 +205,7 @@ def _save_estimates(state: FlowState, where: NDArray[np.bool_]) -> None:
 def _start_tracking_queues(
     state: FlowState, reading: QueueCounters, before_ms: int, fresh: NDArray[np.bool_], born: NDArray[np.bool_]
 ) -> None:
-    """Initialize the flow estimates of queues that report their depth for the first time.
-
-    The mask `fresh` selects the queues to initialize. The mask `born` selects those among them that were created since
-    the previous poll.
-    """
+    """Initialize the queues that report their first depth (`fresh`). Those in `born` are new since the last poll."""
     net = state.published_minus_acked
     # The messages in an existing queue entered uncounted. In a new queue, only those beyond its counters did.
     begins = np.where(born & (reading.total <= net), 0.0, reading.total - net)

@@ -14,10 +14,7 @@ Aligner = Callable[[Floats, float], Floats]
 
 
 def _declare_array_field(initial: float) -> Any:
-    """Declare a dataclass field that holds an array with one element per queue.
-
-    `initial` is the value for a newly added queue.
-    """
+    """Declare a field that holds an array with one element per queue. A new queue gets the value `initial`."""
     return field(default_factory=lambda: np.empty(0), metadata={"initial": initial})
 
 
@@ -50,20 +47,13 @@ class CounterState(_QueueArrays):
 
     @property
     def recent_rate(self) -> Floats:
-        """The higher of the counter's two most recent rates of increase.
-
-        The latest rate alone can be misleading, because it is zero if RabbitMQ didn't update the counter between two
-        polls.
-        """
+        """The higher of the last two rates, because a rate is zero if RabbitMQ didn't update the counter in between."""
         return np.maximum(self.rate, self.previous_rate)
 
 
 @dataclass(slots=True)
 class FlowState(_QueueArrays):
-    """The counters and estimates that track each queue's inflow and outflow.
-
-    Every array holds floats, so boolean values are stored as 0 or 1.
-    """
+    """The counters and estimates that track each queue's inflow and outflow. Booleans are stored as 0.0 or 1.0."""
 
     published: CounterState = field(default_factory=CounterState)
     acked: CounterState = field(default_factory=CounterState)

@@ -182,10 +182,7 @@ def _compute_depth_correction(
 def _record_depth(
     state: FlowState, reading: QueueCounters, recent: list[Counted], surplus: Floats, chance: Floats
 ) -> None:
-    """Store each queue's reported depth, and record whether that depth is more recent than the counters.
-
-    The depth is considered more recent if it fell by more than the counters explain.
-    """
+    """Store each queue's reported depth. It is newer than the counters if it fell by more than they explain."""
     net = state.published_minus_acked
     state.reported_depth = reading.total
     state.depth_is_newer = np.zeros(len(net))
@@ -248,10 +245,7 @@ def _apply_depth_correction(
 
 
 def _find_queues_with_acks_but_no_publishes(state: FlowState, reading: QueueCounters, depth: Floats) -> Mask:
-    """Return a mask of the queues whose messages are being acked although their publish counter is zero.
-
-    This is typical of dead-letter queues, because RabbitMQ doesn't count dead-lettered messages as published.
-    """
+    """These are typically dead-letter queues, because RabbitMQ doesn't count dead-lettered messages as published."""
     fed: Mask = (state.published.total == 0) & (state.acked.recent_rate > 0) & (reading.total > PURGED * depth)
     return fed
 
@@ -259,10 +253,7 @@ def _find_queues_with_acks_but_no_publishes(state: FlowState, reading: QueueCoun
 def track_unacked_after_purge(
     state: FlowState, reading: QueueCounters, before_ms: int, depth: Floats, lost: Floats
 ) -> None:
-    """Detect purged queues, and record how many unacked messages each one still holds.
-
-    A purge doesn't remove unacked messages, so they still determine the age of the queue's oldest message.
-    """
+    """Record the unacked messages that survived a purge, because they still determine the oldest message's age."""
     if reading.unacked is None:
         return
     unacked = np.nan_to_num(reading.unacked)

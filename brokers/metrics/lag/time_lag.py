@@ -173,10 +173,7 @@ def _find_queues_with_uncertain_lag(
     emptied: NDArray[np.bool_],
     has_head: NDArray[np.bool_],
 ) -> NDArray[np.bool_]:
-    """Return a mask of the queues whose depth is too uncertain to give an accurate consumer lag.
-
-    The allowed error is 5 s plus 5% of the lag.
-    """
+    """Return a mask of the queues whose depth is too uncertain for a lag that is accurate to 5 s plus 5%."""
     state, at_ms = ages.flow.state, reading.at_ms
     least, most = ages.flow.backlog_bounds
     uncertain = np.zeros(len(counts), dtype=np.bool_)

@@ -125,10 +125,7 @@ def compute_lag_columns(
 
 
 def get_inflow_estimates(broker_id: int, slots: NDArray[np.uint32]) -> InflowEstimates:
-    """Return each queue's estimated inflow.
-
-    Raises ValueError unless `slots` lists exactly the queues from the last poll.
-    """
+    """Raises ValueError unless `slots` lists exactly the queues from the last poll."""
     tracker = _trackers[broker_id]
     with tracker.lock:
         flow = tracker.ages.flow
@@ -172,10 +169,7 @@ def estimate_message_ages_by_queue(
 def extract_queue_counters(
     snapshot: Snapshot, *, live: bool, streams: NDArray[np.bool_], every_ms: int = BEAT_MS
 ) -> QueueCounters:
-    """Return the depths and counters of a snapshot's queues.
-
-    The ack counters of streams are set to zero, because an ack doesn't remove a message from a stream.
-    """
+    """The ack counters of streams are set to zero, because an ack doesn't remove a message from a stream."""
     table = snapshot.table(Kind.QUEUE)
     return QueueCounters(
         snapshot.at_ms,
@@ -213,10 +207,7 @@ def _catch_up_on_missed_snapshots(broker_id: int, tracker: _Tracker, now_ms: int
 
 
 def _update_model_from_snapshots(tracker: _Tracker, snapshots: QuerySet[StoredSnapshot]) -> None:
-    """Add snapshots to the lag model in chronological order.
-
-    If there are more than `_BACK_ROWS` snapshots, only the newest are used.
-    """
+    """Add the newest `_BACK_ROWS` snapshots to the lag model, in chronological order."""
     ids = list(snapshots.order_by("-id").values_list("id", flat=True)[:_BACK_ROWS])
     rows = StoredSnapshot.objects.filter(id__in=ids).order_by("at_ms").values_list("id", "payload")
     for row_id, payload in rows.iterator(chunk_size=20):

@@ -139,10 +139,7 @@ def _iter_snapshot_columns(
 def _add_snapshots_to_accumulator(
     folded: _SampleAccumulator, slots: NDArray[np.uint32], metric: str, tables: Tables
 ) -> int:
-    """Add each snapshot's values for `metric` to the accumulator `folded`.
-
-    Return the number of snapshots that had a value for the metric.
-    """
+    """Add each snapshot's values to `folded`, and return the number of snapshots that had a value for the metric."""
     certain = 0
     for targets, column in _iter_snapshot_columns(slots, metric, tables):
         if column is not None and len(column):
@@ -273,11 +270,7 @@ def _sum_metric_per_time_window(
     metric: str,
     open_blocks: OpenBlocks,
 ) -> list[tuple[NDArray[np.intp], dict[str, Floats]]]:
-    """Sum a metric across one group of objects, which share a storage block in each time window.
-
-    Return a (sample indexes, sums) pair for each time window. If any of the blocks can't be summed, return an empty
-    list.
-    """
+    """Return (sample indexes, sums) for each of a group's blocks, or an empty list if any of them can't be summed."""
     span_sums = []
     for segment, begin in zip(segments, begins, strict=False):
         for source in segment.sources:
@@ -308,10 +301,7 @@ def _is_metric_in_most_snapshots(metric: str, table: Tables) -> bool:
 def _sum_metric_over_block(
     segment: HistorySegment, source: SampleRange, block: blocks.StorageBlock, slots: NDArray[np.uint32], metric: str
 ) -> Mapping[str, Floats] | None:
-    """Sum a metric over all objects in a storage block, at each sample time.
-
-    Return None if any value is unknown, or if the block has an object whose ID is not in `slots`.
-    """
+    """Sum a block's objects at each sample time. Return None if a value is unknown or an object is not in `slots`."""
     if len(find_common_indexes(slots, block.slots)[1]) < len(block.slots):
         return None
     if segment.level is Level.RAW:

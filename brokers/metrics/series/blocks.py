@@ -43,10 +43,7 @@ _header_decoder = msgspec.msgpack.Decoder(_Header)
 
 
 class StorageBlock(msgspec.Struct, frozen=True):
-    """The stored metrics of up to 64 objects for one time window.
-
-    Each column is decoded when it is read, which can raise CorruptBlockError.
-    """
+    """Up to 64 objects' metrics for one time window. Reading a column decodes it, and can raise CorruptBlockError."""
 
     slots: NDArray[np.uint32]
     samples: int
@@ -60,10 +57,7 @@ class StorageBlock(msgspec.Struct, frozen=True):
         return list(self._places)
 
     def read_column(self, name: str, rows: Sequence[int]) -> Floats:
-        """Return a metric's samples as a matrix with one row per requested object. Unknown values are NaN.
-
-        `rows` holds the objects' positions in this block. Raises CorruptBlockError.
-        """
+        """Return a row of samples for each of the block's objects at the positions `rows`. Unknown values are NaN."""
         if not self.has_column(name):
             return np.full((len(rows), self.samples), np.nan)
         return self._decode_column(name, coding.decode_rows, len(self.slots), self.samples, rows)
@@ -113,11 +107,7 @@ class StorageBlock(msgspec.Struct, frozen=True):
 
 
 class BlockBuilder:
-    """Builds a storage block of metrics, one column at a time.
-
-    `slots` holds the sorted IDs of the block's objects. The `known` attribute counts the metric values added so far,
-    excluding NaNs.
-    """
+    """Builds a block for the sorted object IDs in `slots`. `known` counts the added metric values, except NaNs."""
 
     def __init__(self, slots: NDArray[np.uint32], samples: int) -> None:
         self.known = 0
@@ -188,7 +178,6 @@ class _SampleTimesHeader(msgspec.Struct, array_like=True):
 
 
 def encode_sample_times(polls: SampleTimes) -> bytes:
-    """Serialize a SampleTimes object for storage."""
     parts = [
         coding.encode_matrix(name, getattr(polls, name).astype(np.float64)[np.newaxis]) if len(polls) else None
         for name in TIME_FIELDS

@@ -186,10 +186,7 @@ def _decode_object_ids(data: bytes, column: _Column, rows: int) -> NDArray[np.ui
 
 @dataclass(frozen=True, slots=True)
 class PackedTable:
-    """A table of metrics whose columns use the compact dtypes they were stored with, instead of float64.
-
-    `columns` maps each metric to its values, or to None if the snapshot doesn't have that metric.
-    """
+    """A table whose columns keep their compact stored dtypes. A metric that the snapshot lacks maps to None."""
 
     slots: NDArray[np.uint32]
     columns: Mapping[str, NDArray[np.generic] | None]
@@ -209,10 +206,7 @@ class PackedTable:
 
     @property
     def nbytes(self) -> int:
-        """The table's approximate memory use in bytes.
-
-        The array of object IDs is usually shared between several tables, so only an eighth of its size is counted.
-        """
+        """The approximate memory use. The object IDs count for only an eighth, because tables usually share them."""
         return self.slots.nbytes // 8 + sum(column.nbytes for column in self.columns.values() if column is not None)
 
 
@@ -294,7 +288,6 @@ def _decompress_column(data: bytes, dtype: str, rows: int) -> NDArray[np.generic
 
 @cache
 def _get_missing_value_sentinel(dtype: np.dtype[Any]) -> float:
-    """Return the value that represents "unknown" in the given dtype."""
     return math.nan if dtype.kind == "f" else int(np.iinfo(dtype).max)
 
 

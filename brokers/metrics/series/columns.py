@@ -49,10 +49,7 @@ UNREADABLE = (
 
 
 class MatrixHeader(msgspec.Struct, array_like=True):
-    """Describes how one compressed matrix of metric values is encoded.
-
-    `size` is the length of the compressed data in bytes.
-    """
+    """Describes how one matrix of metric values is encoded. `size` is the compressed length in bytes."""
 
     name: str
     size: int
@@ -94,10 +91,7 @@ def decompress_zstd(data: bytes | memoryview, limit: int) -> bytes:
 
 
 def encode_matrix(name: str, values: Floats) -> tuple[MatrixHeader, bytes]:
-    """Compress a matrix of metric values, and return its header and data.
-
-    The matrix must have at most 64 rows (objects) and at least one column (sample).
-    """
+    """Compress a matrix of at most 64 rows (objects) and at least one column (sample). Return its header and data."""
     # Most rows are constant and need only their first value. Rows with NaN count as varying.
     moving = np.flatnonzero((values != values[:, :1]).any(axis=1))
     moved = values[moving]
@@ -168,10 +162,7 @@ def decode_rows(
 
 
 def decode_single_row(column: MatrixHeader, data: bytes | memoryview, samples: int, row: int) -> Floats | float:
-    """Decode one object's samples, returning a single float if they are constant.
-
-    This is faster than `decode_rows` for one row. Raises CorruptBlockError.
-    """
+    """Decode one row faster than `decode_rows`, as a single float if it is constant. Raises CorruptBlockError."""
     if len(data) != column.size:
         raise CorruptBlockError("the block is cut off")
     which = column.rows[0] if len(column.rows) == 1 else column.rows[row]
@@ -195,10 +186,7 @@ def decode_single_row(column: MatrixHeader, data: bytes | memoryview, samples: i
 
 @dataclass(frozen=True, slots=True)
 class RowAggregates:
-    """Summary statistics for each object: last value, minimum, maximum, sum and count.
-
-    If an object has no known values, `total` and `count` are 0 and the other fields are NaN.
-    """
+    """Each object's statistics. Without known values, `total` and `count` are 0, and the other fields are NaN."""
 
     last: Floats
     least: Floats
@@ -210,10 +198,7 @@ class RowAggregates:
 def compute_aggregates_per_row(
     column: MatrixHeader, data: bytes | memoryview, objects: int, samples: int
 ) -> RowAggregates:
-    """Return the minimum, maximum, sum, count and last value of each row in a compressed matrix.
-
-    Raises CorruptBlockError.
-    """
+    """Raises CorruptBlockError."""
     rows: NDArray[Any] = _decode_varying_rows(column, data, samples)
     constants = _decode_constants(column)
     # Unknown values are stored as the previous value, so they don't affect the last value or the bounds.
@@ -246,10 +231,7 @@ def get_values_of_constant_rows(column: MatrixHeader, objects: int) -> Floats:
 
 
 def sum_rows(column: MatrixHeader, data: bytes | memoryview, objects: int, samples: int) -> Floats | None:
-    """Return the sum over all objects at each sample, or None if any value is unknown.
-
-    Raises CorruptBlockError.
-    """
+    """Return the sum over all objects at each sample, or None if any value is unknown. Raises CorruptBlockError."""
     which = _get_stored_row_index_per_object(column, objects)
     if column.masks or (which == _UNKNOWN).any():
         return None
@@ -356,11 +338,7 @@ def _decompress_pcodec_pages(
 
 
 def _encode_nan_masks(unknown: NDArray[np.bool_], rows: NDArray[np.intp], objects: int) -> tuple[bytes, bytes]:
-    """Encode the positions of a matrix's NaN values as one bit mask per row.
-
-    Rows with identical masks share one copy. Return two byte strings: the first gives the index of each row's mask, and
-    the second holds the compressed masks.
-    """
+    """Return the index of each row's bit mask of NaN positions, and the distinct masks in compressed form."""
     # An all-NaN object has no stored row to mask.
     partly = np.flatnonzero(unknown.any(axis=1) & ~unknown.all(axis=1))
     if not len(partly):

@@ -27,10 +27,7 @@ _STORED_AT_ONCE, _FLOATS_AT_ONCE = 8_000_000, 250_000
 
 @dataclass(frozen=True, slots=True)
 class CompactableSnapshots:
-    """The snapshots of a broker that are ready to be compressed, in time order.
-
-    `newest_ms` is the time of the broker's last poll.
-    """
+    """The snapshots that are ready to be compacted, in time order, and the time of the broker's last poll."""
 
     rows: list[SnapshotRow]
     newest_ms: int
@@ -51,10 +48,7 @@ def load_compactable_snapshots(broker_id: int) -> CompactableSnapshots | None:
 
 
 def compact_snapshots_in_time_window(broker_id: int, log: CompactableSnapshots, start_ms: int, end_ms: int) -> None:
-    """Compact the snapshots of one time window into storage blocks.
-
-    Raises `WindowConflictError` if another process did so first.
-    """
+    """Compact one window's snapshots into blocks. Raises `WindowConflictError` if another process did so first."""
     rows = [row for row in log.rows if start_ms <= row.at_ms < end_ms]
     # Two snapshots can have the same time. The later one is used, and both are deleted.
     unique = list({row.at_ms: row for row in rows}.values())
@@ -94,10 +88,7 @@ def _build_blocks(kind: Kind, payloads: Sequence[tuple[int, bytes]], samples: in
 
 
 def _decode_object_ids(payloads: Sequence[tuple[int, bytes]], kind: Kind) -> list[tuple[int, codec.PackedTable]]:
-    """Decode only the object IDs from each snapshot.
-
-    To save memory, consecutive snapshots with the same IDs share one array.
-    """
+    """Decode only the object IDs. To save memory, consecutive snapshots with the same IDs share one array."""
     tables: list[tuple[int, codec.PackedTable]] = []
     for index, payload in payloads:
         table = codec.decode_packed_table(payload, kind, ())
@@ -108,10 +99,7 @@ def _decode_object_ids(payloads: Sequence[tuple[int, bytes]], kind: Kind) -> lis
 
 
 def _load_payloads(rows: Sequence[SnapshotRow]) -> list[tuple[int, bytes]]:
-    """Load the encoded data of the given snapshots, each paired with its index in `rows`.
-
-    Corrupt snapshots are logged and skipped.
-    """
+    """Return each snapshot's index in `rows` and its payload. Corrupt snapshots are logged and skipped."""
     place = {row.id: index for index, row in enumerate(rows)}
     payloads: list[tuple[int, bytes]] = []
     for row_id, payload in Snapshot.objects.filter(id__in=list(place)).values_list("id", "payload").iterator():

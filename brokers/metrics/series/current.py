@@ -61,10 +61,7 @@ def compute_current_rate(
 
 
 def compute_total_messages(columns: Mapping[str, NDArray[np.float64]]) -> NDArray[np.float64]:
-    """Return the sum of ready, unacked and held-back messages for each object.
-
-    Held-back messages are those waiting to be retried or dead-lettered. If their number is unknown, 0 is assumed.
-    """
+    """Return the sum of each object's ready, unacked and held-back messages. An unknown held-back count is 0."""
     messages = columns["ready"] + columns["unacked"]
     return messages + np.nan_to_num(columns["held_back"]) if "held_back" in columns else messages
 

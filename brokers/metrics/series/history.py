@@ -112,10 +112,7 @@ class History:
         return np.concatenate([np.empty(0, dtype=np.uint32), *by_chunk])
 
     def iter_storage_blocks(self, kind: Kind) -> Iterator[tuple[int, OpenBlocks]]:
-        """Yield (group number, storage blocks) for each group of up to 64 objects that are stored together.
-
-        Raises `HistoryMovedError` if the history is compacted during the read.
-        """
+        """Yield the number and the blocks of each group of up to 64 objects. May raise `HistoryMovedError`."""
         for group in self._list_object_group_numbers(kind, ()):
             if open_blocks := self._load_storage_blocks(kind, np.array([group])):
                 yield int(group), open_blocks
@@ -123,10 +120,7 @@ class History:
     def add_metric_values_to_totals(
         self, kind: Kind, slots: Sequence[int], metrics: Sequence[str], sums: Mapping[str, MetricSum]
     ) -> None:
-        """Add the metric values of the given objects to the running totals in `sums`.
-
-        Raises `HistoryMovedError` if the history is compacted during the read.
-        """
+        """Add the objects' metric values to the running totals in `sums`. May raise `HistoryMovedError`."""
         if not sums:
             return
         tables = [list(snapshots.iter_snapshot_metrics(segment.rows, kind, metrics)) for segment in self.segments]
@@ -256,10 +250,7 @@ def open_history(
 
 
 def build_history(broker_id: int, segments: Sequence[HistorySegment]) -> History:
-    """Combine consecutive segments into one History.
-
-    Empty segments are dropped, except that the first segment is kept if all of them are empty.
-    """
+    """Combine consecutive segments, without the empty ones. If all are empty, the first is kept."""
     kept = [segment for segment in segments if len(segment.ticks) > segment.first] or list(segments[:1])
     return History(broker_id, concatenate_sample_times([segment.times_in_range for segment in kept]), kept)
 
@@ -321,10 +312,7 @@ def _aggregate_metrics_over_segment(
 
 
 def _select_object_ids_in_groups(slots: NDArray[np.uint32], groups: NDArray[np.integer]) -> NDArray[np.uint32]:
-    """Return the object IDs in `slots` whose group number is between `groups[0]` and `groups[-1]`, inclusive.
-
-    An object's group number is its ID divided by 64, rounded down. Both arrays must be sorted.
-    """
+    """Return the IDs in `slots` whose group is from `groups[0]` through `groups[-1]`. Both must be sorted."""
     begin, end = slots.searchsorted((int(groups[0]) * blocks.GROUP, (int(groups[-1]) + 1) * blocks.GROUP))
     return slots[begin:end]
 

@@ -48,10 +48,7 @@ Tables = Sequence[tuple[int, PackedTable]]
 
 @dataclass(frozen=True, slots=True)
 class SampleRange:
-    """Maps samples in a stored period of history to their positions in a query result.
-
-    `samples` holds the source indexes, and `places` holds the matching destination indexes.
-    """
+    """Maps the indexes of `samples` in a stored period of history to their `places` in a query result."""
 
     span_id: int
     span_start_ms: int
@@ -86,7 +83,6 @@ class HistorySegment:
 
     @property
     def times_in_range(self) -> SampleTimes:
-        """The sample times within the requested range."""
         return self.ticks.select_samples(slice(self.first, None))
 
     def read_metric_samples(
@@ -226,10 +222,7 @@ class HistorySegment:
                         values[np.ix_(targets, where)] = column
 
     def _copy_values_for_one_object(self, slot: int, open_blocks: OpenBlocks, into: Mapping[str, Floats]) -> None:
-        """Copy one object's stored metric values into the output matrices (`into`).
-
-        This is a fast path for the most common kind of read.
-        """
+        """A fast path of `_copy_values_from_blocks`, for the most common kind of read."""
         group, slots, row = slot // blocks.GROUP, None, -1
         for source in self.sources:
             block = open_blocks.get((source.span_id, group))
@@ -249,10 +242,7 @@ class HistorySegment:
 def _iter_block_columns(
     source: SampleRange, block: blocks.StorageBlock, into: Mapping[str, Floats], read: Callable[[str], Floats | float]
 ) -> Iterator[tuple[Floats, Floats | float]]:
-    """Yield (matrix, values) for each metric in `into`, a mapping of metric names to output matrices.
-
-    The values come from `block`, and the caller copies them into the matrix. Missing and corrupt metrics are skipped.
-    """
+    """Yield each output matrix in `into` with its values from `block`. Missing and corrupt metrics are skipped."""
     takes_all = len(source.samples) == block.samples
     for name, values in into.items():
         if not block.has_column(name):
@@ -302,7 +292,6 @@ def build_raw_samples(kind: Kind, metric: str, polls: SampleTimes, values: Float
 
 
 def build_snapshot_times(rows: Sequence[SnapshotRow]) -> SampleTimes:
-    """Return the sample times of the given snapshot rows."""
     count = len(rows)
     return SampleTimes(
         np.fromiter((row.at_ms for row in rows), np.int64, count),
@@ -319,10 +308,7 @@ def build_segment(
     rows: Sequence[SnapshotRow],
     context_ms: int = CONTEXT_MS,
 ) -> HistorySegment:
-    """Combine compacted history and raw snapshots into one time-ordered segment.
-
-    If a poll appears in both, the snapshot is used.
-    """
+    """Combine compacted history and raw snapshots in time order. If a poll appears in both, the snapshot is used."""
     since_ms = stretch.start_ms - (context_ms if stretch.level is Level.RAW else 0)
     spans = [
         span
@@ -355,10 +341,7 @@ def build_segment(
 def _find_sample_indexes_in_time_range(
     times_ms: NDArray[np.int64], since_ms: int, end_ms: int, newer: NDArray[np.int64]
 ) -> NDArray[np.intp]:
-    """Return the indexes of the samples from `since_ms` up to, but not including, `end_ms`.
-
-    Samples whose times are also in `newer` are skipped. Both arrays must be sorted.
-    """
+    """Return the indexes of the times in [since_ms, end_ms) that are not in `newer`. Both arrays must be sorted."""
     begin, end = times_ms.searchsorted((since_ms, end_ms)).tolist()
     samples = np.arange(begin, end)
     if end > begin and len(newer) and newer[0] <= times_ms[end - 1] and newer[-1] >= times_ms[begin]:

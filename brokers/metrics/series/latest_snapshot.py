@@ -247,10 +247,7 @@ def _refresh_cache(cache: _Cache, rows: Sequence[SnapshotRow]) -> LatestSnapshot
 
 
 def _load_new_snapshots(cache: _Cache, stored: Sequence[SnapshotRow]) -> Snapshot | None:
-    """Add the new snapshots to the cache, and return the newest readable one.
-
-    A corrupt snapshot is logged and skipped, so pages show the previous one.
-    """
+    """Cache the new snapshots, and return the newest readable one. A corrupt snapshot is logged and skipped."""
     broker_id, newest_id, at_ms = cache.directory.broker_id, stored[-1].id, stored[-1].at_ms
     if cache.recent:
         rows = [row for row in stored if row.id > cache.newest_id]
@@ -315,10 +312,7 @@ def _prune_recent_snapshots(cache: _Cache, at_ms: int, span_ms: float) -> None:
 
 
 def _cache_rarely_polled_gauges(cache: _Cache, snapshot: Snapshot) -> None:
-    """Cache the snapshot's values for gauges that aren't fetched in every poll.
-
-    Each cached value expires when the gauge's next update is overdue.
-    """
+    """Each cached value expires when the gauge's next update is overdue."""
     for kind, table in snapshot.tables.items():
         for name in SELDOM & table.columns.keys():
             before = cache.readings.get((kind, name))

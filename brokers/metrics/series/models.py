@@ -58,10 +58,7 @@ class Span(models.Model):
 
 
 class Block(models.Model):
-    """The compressed metric values of up to 64 objects for one period of time.
-
-    Objects are grouped by ID: group 0 holds IDs 0 to 63, group 1 holds IDs 64 to 127, and so on.
-    """
+    """The compressed metric values of one group of objects for one period. Group 0 holds IDs 0 to 63, and so on."""
 
     # No separate index is needed, because the unique constraint below starts with `span`.
     span = models.ForeignKey(Span, on_delete=models.CASCADE, related_name="blocks", db_index=False)

@@ -68,7 +68,6 @@ def find_baseline_sample_indexes(times_ms: NDArray[np.int64]) -> NDArray[np.intp
 
 
 def count_gaps_before_each_sample(times_ms: NDArray[np.int64], gap_ms: float | Floats) -> NDArray[np.int64]:
-    """For each sample, return how many gaps in the data come before it."""
     if len(times_ms) == 0:
         return np.empty(0, dtype=np.int64)
     return np.concatenate(([0], np.cumsum(np.diff(times_ms) > gap_ms)))
@@ -80,10 +79,7 @@ def compute_gap_limit_ms(cadence_ms: int | NDArray[np.int64]) -> Floats:
 
 
 def compute_gap_thresholds_ms(cadences_ms: NDArray[np.int64]) -> Floats:
-    """Return the longest time allowed between each pair of adjacent samples before it counts as a gap.
-
-    If the two samples have different poll intervals, the longer one is used.
-    """
+    """Return the gap limit between each pair of adjacent samples, for the longer of their poll intervals."""
     later, earlier = cadences_ms[1:], cadences_ms[:-1]
     return compute_gap_limit_ms(np.maximum(later, earlier))
 

@@ -59,10 +59,7 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class SeriesByObject:
-    """A separate time series for each of several objects.
-
-    The value arrays have one row per object and one column per timestamp.
-    """
+    """A separate time series for each object. The value arrays have one row per object and one column per timestamp."""
 
     slots: NDArray[np.uint32]
     times_ms: NDArray[np.int64]

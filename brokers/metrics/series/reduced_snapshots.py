@@ -78,10 +78,7 @@ def _build_total_messages_column(table: Table) -> dict[str, NDArray[np.float64]]
 
 
 def _select_sparkline_columns(kind: Kind, table: Table) -> dict[str, NDArray[np.float64]]:
-    """Return the columns of `table` that sparklines need.
-
-    For queues, only the ready and total message counts are returned, as float32 to save memory.
-    """
+    """Queues keep only their ready and total message counts, as float32 to save memory."""
     total = _build_total_messages_column(table)
     if kind is Kind.QUEUE:
         kept = {"ready": table.columns["ready"]} if "ready" in table.columns else {}
@@ -94,10 +91,7 @@ def _select_sparkline_columns(kind: Kind, table: Table) -> dict[str, NDArray[np.
 def copy_snapshot_with_selected_columns(
     snapshot: Snapshot, columns: Callable[[Kind, Table], dict[str, NDArray[np.float64]]], before: deque[Snapshot]
 ) -> Snapshot:
-    """Return a copy of a snapshot with only the columns that the `columns` callback returns.
-
-    To save memory, unchanged ID arrays are shared with the previous snapshot, `before[-1]`.
-    """
+    """To save memory, unchanged ID arrays are shared with the previous snapshot, `before[-1]`."""
     last = before[-1].tables if before else {}
     tables = {}
     for kind, table in snapshot.tables.items():

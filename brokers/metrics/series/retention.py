@@ -41,7 +41,6 @@ class Retention:
     hour_d: int = 400
 
     def get_duration_ms(self, level: Level) -> int:
-        """Return how long history at the given resolution is kept, in milliseconds."""
         return {
             Level.RAW: self.raw_h * HOUR_MS,
             Level.MINUTE: self.minute_d * DAY_MS,

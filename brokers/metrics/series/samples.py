@@ -161,10 +161,7 @@ def build_counter_samples(polls: SampleTimes, counter: Floats, presence: Floats)
 
 
 def find_interval_start_indexes(polls: SampleTimes, start_ms: int, step_ms: int) -> NDArray[np.intp]:
-    """Group samples into intervals of `step_ms`, and return the index of the first sample in each interval.
-
-    Intervals are aligned to `start_ms`. Intervals without samples are omitted.
-    """
+    """Return the index of the first sample in each non-empty interval of `step_ms`, aligned to `start_ms`."""
     if len(polls) == 0:
         return np.empty(0, dtype=np.intp)
     step = (polls.times_ms - start_ms) // step_ms
@@ -216,10 +213,7 @@ def _find_last_value_per_interval(values: Floats, begins: NDArray[np.intp]) -> F
 
 @dataclass(frozen=True, slots=True)
 class DisplayValues:
-    """One metric's values for a chart, with their minimums and maximums.
-
-    Each array has one row per object and one column per sample.
-    """
+    """One metric's values for a chart, with their bounds. Each array has a row per object and a column per sample."""
 
     values: Floats
     low: Floats
@@ -279,10 +273,7 @@ class MetricSum:
         )
 
     def add_object_batch(self, cells: MetricSamples, presence: Floats) -> None:
-        """Add the samples of a batch of objects to the sum.
-
-        For each object and sample, `presence` is the number of that sample's polls in which the object existed.
-        """
+        """`presence` has, for each object and sample, the number of that sample's polls in which the object existed."""
         present = presence > 0
         self._present |= present.any(axis=0)
         part = presence / np.maximum(self.ticks.polls, 1)
@@ -329,10 +320,7 @@ class MetricSum:
             self._sums[field][places] += np.nan_to_num(values)
 
     def to_samples(self) -> MetricSamples:
-        """Return the sum as one row of samples.
-
-        A sample is NaN if no object existed or any object's value is unknown.
-        """
+        """Return the sum as one row. A sample is NaN if no object existed or any object's value is unknown."""
         unknown = self._broken | ~self._present
         weight = self._weight if self.is_rate else self.ticks.polls.astype(np.float64)
         total = self._sums["total"] * weight
@@ -350,7 +338,6 @@ class MetricSum:
         )
 
     def _find_objects_too_new_for_rate(self, part: Floats) -> NDArray[np.bool_]:
-        """Return a mask of the objects that are too new to have a rate."""
         absent = np.cumsum(np.maximum(1.0 - part, 0.0), axis=1)
         since = np.searchsorted(self.ticks.times_ms, self.ticks.times_ms - HOLDS_MS)
         previous = np.maximum(since - 1, 0)

@@ -146,10 +146,7 @@ def _get_cached_table(row: SnapshotRow, kind: Kind) -> PackedTable | None:
 
 
 def _cache_table(row: SnapshotRow, kind: Kind, names: frozenset[str], table: PackedTable) -> PackedTable:
-    """Cache the columns `names` from a snapshot's decoded table, and return the updated cache entry.
-
-    A column that the snapshot doesn't have is cached as None.
-    """
+    """Cache the columns `names`, with None for those that the snapshot lacks, and return the updated cache entry."""
     key = (row.id, row.at_ms, row.stored_ms, kind)
     columns = {name: table.columns.get(name) for name in names}
     with _lock:

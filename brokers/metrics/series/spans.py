@@ -28,10 +28,7 @@ ROW_BYTES = 56
 
 @dataclass(frozen=True, slots=True)
 class HistoryPeriodRow:
-    """The metadata of one stored period of metric history.
-
-    `packed` holds the encoded sample times, or is empty if they were not loaded.
-    """
+    """One stored period of history. `packed` holds the encoded sample times, or is empty if they were not loaded."""
 
     id: int
     level: Level
@@ -41,10 +38,7 @@ class HistoryPeriodRow:
 
     @property
     def sample_times(self) -> SampleTimes:
-        """The sample times of this period. Empty if they are corrupt or were not loaded.
-
-        The result is cached, so don't modify it.
-        """
+        """Empty if the times are corrupt or were not loaded. The result is cached, so don't modify it."""
         if not self.packed:
             return build_empty_sample_times()
         try:
@@ -94,10 +88,7 @@ class WindowConflictError(Exception):
 def list_history_periods(
     broker_id: int, start_ms: int, end_ms: int, levels: Iterable[Level] = tuple(Level)
 ) -> list[HistoryPeriodRow]:
-    """Return the stored history periods that overlap [start_ms, end_ms), ordered by resolution and time.
-
-    Raises `HistoryMovedError`.
-    """
+    """Return the periods that overlap [start_ms, end_ms), by resolution and time. Raises `HistoryMovedError`."""
     index = load_history_index(broker_id)
     return load_sample_times(
         [(level, row) for level in sorted(levels) for row in index.list_spans(level, start_ms, end_ms)]

@@ -9,7 +9,6 @@ from brokers.registry.models import Broker
 
 
 def save_snapshot(broker_id: int, snapshot: Snapshot, cadence_ms: int) -> StoredSnapshot:
-    """Store a snapshot and return its database row."""
     return StoredSnapshot.objects.create(
         broker_id=broker_id,
         at_ms=snapshot.at_ms,
@@ -21,10 +20,7 @@ def save_snapshot(broker_id: int, snapshot: Snapshot, cadence_ms: int) -> Stored
 
 
 def load_snapshot(snapshot_id: int) -> Snapshot | None:
-    """Return the snapshot with the given ID, or None if it no longer exists.
-
-    Raises CorruptSnapshotError if the stored data can't be decoded.
-    """
+    """Return None if the snapshot no longer exists. Raises CorruptSnapshotError."""
     payload = StoredSnapshot.objects.filter(id=snapshot_id).values_list("payload", flat=True).first()
     return decode_snapshot(payload) if payload is not None else None
 
@@ -36,8 +32,5 @@ def get_latest_snapshot_id(broker_id: int) -> int | None:
 
 @cache_until_changed(Version(Broker, "read_every_ms", where="id = %s"))
 def load_metric_intervals(broker_id: int) -> dict[str, int]:
-    """Return how often each of the less frequently polled metrics is read, in milliseconds.
-
-    The keys have the form `kind.metric`.
-    """
+    """Return how often each of the less frequently polled metrics is read, in milliseconds by `kind.metric`."""
     return Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}

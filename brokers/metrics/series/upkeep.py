@@ -103,10 +103,7 @@ def iter_time_windows_ready_to_store(
 
 
 def delete_history_after(broker_id: int, at_ms: int) -> bool:
-    """Delete a broker's history after `at_ms`.
-
-    If history maintenance is running, delete nothing and return False.
-    """
+    """Delete a broker's history after `at_ms`. If history maintenance is running, delete nothing and return False."""
     lease = _acquire_lease(broker_id)
     if lease is None:
         return False

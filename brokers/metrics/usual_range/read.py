@@ -37,10 +37,7 @@ _MAX_CELLS = 100_000
 
 
 def has_usual_range(kind: Kind, name: str) -> bool:
-    """Return whether Warren computes a usual range for this metric.
-
-    It does so for quantities and rates, but not for states, cumulative counters or forecasts.
-    """
+    """Quantities and rates have a usual range. States, cumulative counters and forecasts don't."""
     metric = get_metric_definition(kind, name)
     return bool(metric and metric.unit in NOISE_FLOORS and metric.form is not Form.COUNTER and not metric.span_s)
 
@@ -129,10 +126,7 @@ _many_objects: BrokerCache[dict[tuple[Kind, str], _CachedRange]] = BrokerCache(l
 def get_usual_range_for_objects(
     broker_id: int, kind: Kind, slots: Slots, name: str, start_ms: int, end_ms: int
 ) -> UsualRange:
-    """Return a metric's usual range for several objects. `slots` lists their IDs and must be sorted.
-
-    Results are cached, so each object's history is read at most once per hour.
-    """
+    """Return a metric's usual range for the sorted IDs in `slots`. Each object is read at most once per hour."""
     hours = _expand_to_whole_hours(start_ms, end_ms)
     if end_ms - start_ms > _LONGEST_CACHED_MS:
         return read_usual_ranges(broker_id, kind, slots.tolist(), [name], *hours)[name]

@@ -13,10 +13,7 @@ from dashboard.accounts.rights import Rights
 
 @dataclass(frozen=True, slots=True)
 class ObjectName:
-    """Identifies a queue, exchange, vhost, node or broker in a time series request.
-
-    `slot` is the ID of its time series. Fields that don't apply are empty, such as `vhost` for a node.
-    """
+    """An object in a time series request, with the ID of its time series. Fields that don't apply are empty."""
 
     slot: int
     vhost: str

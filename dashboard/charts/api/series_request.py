@@ -185,10 +185,7 @@ def describe_invalid_metric_names(kind: Kind, text: str) -> str:
 
 
 def parse_time_range(from_: str, to: str, now_ms: int) -> tuple[int, int, dict[str, str]]:
-    """Parse the `from` and `to` parameters into Unix milliseconds.
-
-    Return the start, the end and a dict of error messages by parameter name.
-    """
+    """Return the start and end in Unix milliseconds, and any error messages by parameter name."""
     errors: dict[str, str] = {}
     end_ms = start_ms = now_ms
     try:

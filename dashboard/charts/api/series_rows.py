@@ -37,10 +37,7 @@ _LOW, _HIGH = "_low", "_high"
 
 @dataclass(frozen=True, slots=True)
 class SeriesExport:
-    """The parameters of a streamed time series export.
-
-    If `spread` is true, each row also has the minimum and maximum of each metric.
-    """
+    """A streamed time series export. With `spread`, each row also has the minimum and maximum of each metric."""
 
     broker_id: int
     kind: Kind

@@ -39,12 +39,7 @@ _COMMON = ("total", "ready", "unacked", "time_lag", "publish_rate", "ack_rate", 
 
 @dataclass(frozen=True, slots=True)
 class MetricStyle:
-    """The display settings of a metric in a chart.
-
-    - `word`: the metric's display name.
-    - `unit`: the label of its axis.
-    - `says`: its help text.
-    """
+    """How a chart displays a metric: its display name (`word`), axis label (`unit`) and help text (`says`)."""
 
     name: str
     word: str
@@ -77,7 +72,6 @@ def list_object_kinds_with_metric(name: str) -> tuple[Kind, ...]:
 
 @cache
 def get_all_chartable_metrics() -> dict[str, MetricStyle]:
-    """Return every metric that can be charted, keyed by name."""
     measures: dict[str, MetricStyle] = {}
     for kind in (Kind.QUEUE, *Kind):
         measures |= {name: measure for name, measure in get_chartable_metrics(kind).items() if name not in measures}

@@ -47,10 +47,7 @@ _WITH_VHOST = frozenset({Kind.QUEUE, Kind.EXCHANGE})
 
 @dataclass(frozen=True, slots=True)
 class ChartSeries:
-    """Identifies one line in a chart: a metric of a queue, exchange, vhost, node or broker.
-
-    Fields that don't apply are empty. For example, a node has no `vhost`.
-    """
+    """One line in a chart: a metric of one object. Fields that don't apply are empty, such as a node's `vhost`."""
 
     measure: str
     kind: Kind
@@ -164,7 +161,6 @@ class ChartUrl:
 
     @property
     def window_params(self) -> dict[str, str]:
-        """The URL parameters of the time window."""
         return dict(self.window or {})
 
     @property
@@ -187,33 +183,24 @@ class ChartUrl:
         return urlencode([*self.params, *(self.window_params if window is None else window).items()])
 
     def with_comparison(self, compare: str) -> ChartUrl:
-        """Return a copy that compares the chart with the previous "day" or "week", or with nothing if `compare`
-        is "".
-        """
+        """Return a copy that is compared with the previous "day" or "week", or with nothing for ""."""
         return replace(self, compare=compare)
 
     def with_series(self, source: ChartSeries) -> ChartUrl:
-        """Return a copy with a series appended."""
         return self if source in self.sources else replace(self, sources=(*self.sources, source))
 
     def without_series(self, source: ChartSeries) -> ChartUrl:
-        """Return a copy with a series removed."""
         return replace(self, sources=tuple(other for other in self.sources if other != source))
 
     def with_top_ranking(self, top: TopRanking) -> ChartUrl:
-        """Return a copy of the URL that also charts a top-N ranking."""
         return self if top in self.tops else replace(self, tops=(*self.tops, top))
 
     def without_top_ranking(self, top: TopRanking) -> ChartUrl:
-        """Return a copy of the URL without the given top-N ranking."""
         return replace(self, tops=tuple(other for other in self.tops if other != top))
 
 
 def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UTC) -> ChartUrl:
-    """Parse the Charts page's URL parameters.
-
-    If the `from` or `to` parameter has no UTC offset, it is interpreted in the time zone `zone`.
-    """
+    """Parse the Charts page's URL parameters. A `from` or `to` without a UTC offset is in the time zone `zone`."""
     problems: list[str] = []
     sources = _parse_repeated_param(params.get("s", ()), _parse_series, problems)
     tops = _parse_repeated_param(params.get("top", ()), parse_top_ranking, problems)
@@ -278,10 +265,7 @@ def _parse_step_seconds(text: str) -> int | None:
 def _parse_repeated_param[Part](
     texts: Sequence[str], parse: Callable[[list[str]], Part], problems: list[str]
 ) -> list[Part]:
-    """Parse each value of a repeated URL parameter, and return the distinct results.
-
-    An invalid value is skipped, and its error message is appended to `problems`.
-    """
+    """Return the distinct parsed values. An invalid value is skipped, and its error message is added to `problems`."""
     parts: list[Part] = []
     for text in (text.encode("utf-8", "replace").decode() for text in texts[:100]):
         try:

@@ -70,11 +70,7 @@ class Threshold(msgspec.Struct, frozen=True):
 
 
 class ChartDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A chart's title, axes and lines.
-
-    - `key`: an identifier that is unique within the page.
-    - `says`: the label for the chart's unit, such as "messages/s".
-    """
+    """A chart's title, axes and lines. `key` is unique within the page, and `says` is a unit like "messages/s"."""
 
     key: str
     title: str
@@ -161,10 +157,7 @@ def get_queue_chart_definitions() -> tuple[ChartDefinition, ...]:
 
 
 def get_broker_chart_definitions(kind: Kind) -> tuple[ChartDefinition, ...]:
-    """Return the message rate and queue depth charts for a broker or a group of vhosts.
-
-    A broker also gets a chart of connection churn.
-    """
+    """Return the rate and depth charts for a broker or a group of vhosts. A broker also gets its connection churn."""
     return _filter_charts_by_object_kind((FLOW, WAITING, CHURN), kind)
 
 

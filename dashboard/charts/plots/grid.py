@@ -12,10 +12,7 @@ from numpy.typing import NDArray
 
 
 def build_time_grid(start_ms: int, end_ms: int, step_ms: int) -> NDArray[np.int64]:
-    """Return timestamps from `start_ms` to `end_ms`, spaced `step_ms` apart, in Unix milliseconds.
-
-    The start is rounded down to a multiple of `step_ms`.
-    """
+    """Return timestamps `step_ms` apart up to `end_ms`. The start is rounded down to a multiple of the step."""
     return np.arange(start_ms // step_ms * step_ms, end_ms + 1, step_ms, dtype=np.int64)
 
 
@@ -46,10 +43,7 @@ class GridAlignment:
 
 
 def align_to_grid(times_ms: NDArray[np.int64], at_ms: NDArray[np.int64], step_ms: int) -> GridAlignment:
-    """Choose which sample of a series to show at each timestamp of a chart.
-
-    `times_ms` holds the times of the samples, and must be sorted. `at_ms` holds the chart's evenly spaced timestamps.
-    """
+    """Choose the sample to show at each of a chart's evenly spaced times (`at_ms`). `times_ms` must be sorted."""
     steps = times_ms // step_ms * step_ms
     index = np.searchsorted(steps, at_ms, side="right") - 1
     if not len(steps):

@@ -14,9 +14,6 @@ _DIGEST = re.compile(rb'getElementById\("([0-9a-f]{64})"\)')
 
 @lru_cache(maxsize=1)
 def get_style_ids() -> tuple[str, ...]:
-    """Return the IDs of the <style> elements that plotly.js injects.
-
-    plotly.js doesn't inject an element if the page already has one with the same ID.
-    """
+    """Return the IDs of the <style> elements that plotly.js injects unless the page already has them."""
     script = Path(plotly.__file__).parent / "package_data" / "plotly.min.js"
     return (_GLOBAL, *sorted({digest.decode() for digest in _DIGEST.findall(script.read_bytes())}))

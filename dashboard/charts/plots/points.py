@@ -13,10 +13,7 @@ from dashboard.core.cells import ChartPoints
 
 
 def build_chart_points(series: Series, figure: ChartDefinition) -> ChartPoints:
-    """Return a chart's data points.
-
-    If a line has a min-max band around it, the band's lower and upper values are included.
-    """
+    """Return a chart's data points, with the lower and upper values of the lines that have a min-max band."""
     values: dict[str, NDArray[np.float64]] = {}
     for trace in figure.traces:
         if trace.metric in series.values:
@@ -27,10 +24,7 @@ def build_chart_points(series: Series, figure: ChartDefinition) -> ChartPoints:
 
 
 def get_min_max_band(series: Series, metric: str) -> list[tuple[str, NDArray[np.float64]]]:
-    """Return a metric's minimum and maximum values over time, for drawing a band around its line.
-
-    Return an empty list if the minimum equals the maximum at every point.
-    """
+    """Return a metric's minimum and maximum over time, or an empty list if they are equal at every point."""
     low, high = series.low.get(metric), series.high.get(metric)
     if (
         low is None

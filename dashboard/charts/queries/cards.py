@@ -23,10 +23,7 @@ from dashboard.timeline.queries import Event
 
 @dataclass(frozen=True, slots=True)
 class ChartCard:
-    """The template data for one chart.
-
-    If `points` is None, the browser fetches the data points from `points_url`.
-    """
+    """The template data for one chart. If `points` is None, the browser fetches them from `points_url`."""
 
     figure: ChartDefinition
     label: str

@@ -17,10 +17,7 @@ from dashboard.common.metrics.facts import VisibleBrokerState
 
 @dataclass(frozen=True, slots=True)
 class ReadableSeries:
-    """A chart series that the user has permission to view.
-
-    It plots either a single object or the sum of several vhosts.
-    """
+    """A chart series that the user may view. It plots either a single object or the sum of several vhosts."""
 
     source: ChartSeries
     subject: ChartTarget

@@ -57,7 +57,6 @@ class PickerResult:
 
     @property
     def omitted_count(self) -> int:
-        """The number of matches that are not shown."""
         return self.total - len(self.picks)
 
 

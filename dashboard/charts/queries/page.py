@@ -261,11 +261,7 @@ def compute_comparison_offset_ms(compare: str, end_ms: int, zone: dt.tzinfo) -> 
 
 @dataclass(frozen=True, slots=True)
 class Points:
-    """A chart's data points and the interval between them (`step_ms`).
-
-    `resolution_ms` is the resolution of the stored history that the points were read from. It is 0 for raw data, which
-    has a value for every poll.
-    """
+    """A chart's data points, their interval, and the resolution of the stored history, which is 0 for raw polls."""
 
     points: ChartPoints
     step_ms: int
@@ -363,10 +359,7 @@ def build_points_response(chart: ChartPage) -> dict[str, object]:
 
 
 def read_columns_for_export(chart: ChartPage) -> list[Column]:
-    """Return the name, timestamps and values of each series for export.
-
-    If the chart is detailed enough to show individual polls, each poll is exported with its exact timestamp.
-    """
+    """Return each series for export. If the chart shows individual polls, each one keeps its exact timestamp."""
     # The same window as the chart's points, each of which covers a whole step.
     drawn = chart.window.rounded_window
     exact = replace(drawn, range="", step_ms=_EACH_POLL_MS if drawn.step_ms <= chart.cadence_ms else drawn.step_ms)

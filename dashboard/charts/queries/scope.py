@@ -22,10 +22,7 @@ def parse_query_scope(params: Mapping[str, str]) -> Scope:
 
 
 def _get_chart_scope(request: HttpRequest) -> Scope:
-    """Return the broker and vhost that all series of the requested chart belong to.
-
-    If the series come from several brokers or vhosts, that part of the scope is left unset.
-    """
+    """Return the broker and vhost that all series of the chart share. A part that they don't share is left unset."""
     address = parse_chart_url(dict(request.GET.lists()))
     places: list[tuple[int | None, str]] = [(source.broker_id, source.vhost) for source in address.sources]
     places += [(top.broker_id, top.vhost or "") for top in address.tops]

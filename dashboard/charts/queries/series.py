@@ -83,10 +83,7 @@ def read_series_with_rounded_timestamps(subject: ChartTarget, window: Window) ->
 
 
 def read_many_series(subjects: Sequence[ChartTarget], window: Window) -> list[Series]:
-    """Return a time series for each of the charted objects, in order.
-
-    Objects of the same broker and type are read together.
-    """
+    """Return a series for each subject, in order. Objects of the same broker and kind are read together."""
     current: dict[Hashable, _CachedSeries] = get_batch_cache(("series", window))
     if missing := [subject for subject in subjects if subject not in current]:
         if window.is_rolling and is_large_batch():
@@ -106,10 +103,7 @@ def read_many_series(subjects: Sequence[ChartTarget], window: Window) -> list[Se
 
 
 def _extend_series_in_use(broker_id: int, window: Window, current: dict[Hashable, _CachedSeries]) -> None:
-    """Add to `current` the series of all objects that were recently charted with the same range.
-
-    Reading these series together is faster than reading each one when it is requested.
-    """
+    """Add the series that were recently charted with the same range to `current`. Reading them together is faster."""
     used_since_ms = clock.now_ms() - _IN_USE_MS
     with _lock:
         subjects = [
@@ -206,10 +200,7 @@ def _is_window_start_cached(cached: _CachedSeries, window: Window) -> bool:
 
 
 def round_timestamps_down(series: Series, step_ms: int) -> Series:
-    """Return the series with each timestamp rounded down to a multiple of `step_ms`.
-
-    This keeps the newest point from moving sideways as new data arrives.
-    """
+    """Rounding keeps the newest point from moving sideways as new data arrives."""
     return replace(series, times_ms=series.times_ms // step_ms * step_ms)
 
 

@@ -32,10 +32,7 @@ class UsualRangeLegend:
 def add_usual_range_bands(
     points: Mapping[str, ChartPoints], subject: ChartTarget, figures: tuple[ChartDefinition, ...], window: Window
 ) -> dict[str, ChartPoints]:
-    """Add the data for the shaded band that shows a metric's usual range of values.
-
-    Each chart that has such a band gets two more series, `LINE:usual-low` and `LINE:usual-high`, for its first line.
-    """
+    """Add the columns `LINE:usual-low` and `LINE:usual-high` for the first line of each chart that has such a band."""
     result = dict(points)
     for figure in figures:
         usual = _get_usual_range(subject, figure, window)
