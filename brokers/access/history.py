@@ -18,8 +18,8 @@ from brokers.registry.models import Broker
 
 def record_access_changes(
     broker: Broker, records: Records, *, plan: Plan | None = None, passwords: Iterable[Key] = (), began_ms: int = 0
-) -> int:
-    """Save a broker's users and permissions, log what changed, and return the number of changes.
+) -> None:
+    """Save a broker's users and permissions, and log what changed.
 
     - `began_ms`: when the caller started fetching `records`. If newer data has been saved since then, this call does
       nothing.
@@ -32,7 +32,7 @@ def record_access_changes(
         last = AccessSeen.objects.select_for_update().get(broker=broker)
         newer = AccessChange.objects.filter(broker=broker, at_ms__range=(began_ms + 1, now))
         if began_ms and last.at_ms is not None and (last.at_ms > began_ms or newer.exists()):
-            return 0
+            return
         rows: dict[Key, AccessChange] = {}
         packed = pack_records(records)
         since = now if last.at_ms is None else last.at_ms
@@ -54,7 +54,6 @@ def record_access_changes(
         last.save()
     if rows:
         record_access_change_authors(broker.pk, now)
-    return len(rows)
 
 
 def record_changes_to_keys(broker: Broker, keys: Collection[Key], records: Records, latest_id: int) -> None:

@@ -41,7 +41,6 @@ class Regression:
     """A client that seems to have stopped working because a plan removed its access.
 
     - `refusals`: the client's requests that the broker denied.
-    - `last_seen_ms`: when the client was last active.
     - `queues`: the queues that the client stopped consuming from, if it still connects to the broker.
     - `since_ms`: when the user's permissions last changed.
     - `current`: the user's permissions since then.
@@ -49,7 +48,6 @@ class Regression:
 
     step: PlanStep
     refusals: Sequence[Refusal] = ()
-    last_seen_ms: int | None = None
     queues: Sequence[str] = ()
     since_ms: int = 0
     current: Value | None = None
@@ -206,12 +204,12 @@ def _find_client_inactive_since_step(
         return first_ms <= changed_ms <= last_ms + patience_ms < polled_ms
 
     if usage.clients and has_stopped(min(client.first_ms for client in usage.clients), last_seen_ms):
-        return Regression(step, last_seen_ms=last_seen_ms)
+        return Regression(step)
     consumed = [use for use in usage.uses if use.operation == UsageOperation.CONSUME and not use.pattern]
     active = [use.name for use in consumed if use.last_ms + patience_ms >= polled_ms]
     idle = (use for use in consumed if has_stopped(use.first_ms, use.last_ms))
     if stopped := [use for use in idle if not _has_other_instance(step, use, active)]:
-        return Regression(step, last_seen_ms=max(use.last_ms for use in stopped), queues=[use.name for use in stopped])
+        return Regression(step, queues=[use.name for use in stopped])
     return None
 
 

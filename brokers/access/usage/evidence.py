@@ -58,14 +58,10 @@ class UsageClient:
 
 @dataclass(frozen=True, slots=True)
 class BlindSpot:
-    """A reason why Warren may have missed some of a user's operations that need a permission.
-
-    `operations` lists the affected operations, and `text` is the explanation to display.
-    """
+    """A reason why Warren may have missed some of a user's operations that need a permission."""
 
     permission: str
     code: str
-    operations: tuple[UsageOperation, ...]
     text: str
 
 
@@ -88,7 +84,7 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """One RabbitMQ user's activity in one vhost between `since_ms` and `until_ms`.
+    """One RabbitMQ user's activity in one vhost since `since_ms`.
 
     `last_seen_ms` is not limited to that period, so it can be earlier than `since_ms`. Warren can't observe queue
     purges, or messages fetched through the management API, so neither is included.
@@ -97,7 +93,6 @@ class Usage:
     user: str
     vhost: str
     since_ms: int
-    until_ms: int
     uses: tuple[RecordedOperation, ...]
     clients: tuple[UsageClient, ...]
     last_seen_ms: int | None
@@ -137,9 +132,7 @@ def read_activity_per_user_and_vhost(
     for row in rows.values_list(*_COLUMNS, named=True):
         grouped[row.user, row.vhost].append(row)
     coverage = read_coverage(broker.pk, since_ms, now)
-    return {
-        pair: _build_usage(*pair, grouped[pair], coverage, since_ms, now, with_startup=with_startup) for pair in wanted
-    }
+    return {pair: _build_usage(*pair, grouped[pair], coverage, since_ms, with_startup=with_startup) for pair in wanted}
 
 
 def read_refused_operations(broker: Broker, since_ms: int = 0, *, user: str | None = None) -> list[Refusal]:
@@ -154,7 +147,7 @@ def read_refused_operations(broker: Broker, since_ms: int = 0, *, user: str | No
 
 
 def _build_usage(
-    user: str, vhost: str, rows: list[Any], coverage: Coverage, since_ms: int, now: int, *, with_startup: bool
+    user: str, vhost: str, rows: list[Any], coverage: Coverage, since_ms: int, *, with_startup: bool
 ) -> Usage:
     # Someone who manages objects through the management API has uses, but no connections.
     last_seen_ms = max((row.last_ms for row in rows), default=None)
@@ -181,25 +174,21 @@ def _build_usage(
     if coverage[UsageSource.EVENTS].first_ms is not None:
         blind_spots += tuple(_find_monitoring_limitations_for_user(rows, clients))
     ordered = tuple(uses[key] for key in sorted(uses))
-    return Usage(user, vhost, since_ms, now, ordered, clients, last_seen_ms, coverage, blind_spots)
-
-
-def _list_operations_for_permission(permission: str) -> tuple[UsageOperation, ...]:
-    return tuple(UsageOperation(operation) for operation, needed in PERMISSION_OF.items() if needed == permission)
+    return Usage(user, vhost, since_ms, ordered, clients, last_seen_ms, coverage, blind_spots)
 
 
 def _iter_write_and_read_blind_spots(code: str, text: str) -> Iterator[BlindSpot]:
-    yield BlindSpot("write", code, (UsageOperation.PUBLISH,), text)
-    yield BlindSpot("read", code, (UsageOperation.GET,), text)
+    yield BlindSpot("write", code, text)
+    yield BlindSpot("read", code, text)
 
 
 def _find_data_source_limitations(coverage: Coverage) -> Iterator[BlindSpot]:
     text = "RabbitMQ doesn't report when a client declares a queue or exchange that already exists."
-    yield BlindSpot("configure", "redeclare", (UsageOperation.DECLARE,), text)
+    yield BlindSpot("configure", "redeclare", text)
     if coverage[UsageSource.EVENTS].first_ms is None:
         text = "Without the event listener, Warren misses short-lived connections, bindings and publishes."
         for permission in ("configure", "write", "read"):
-            yield BlindSpot(permission, "no_events", _list_operations_for_permission(permission), text)
+            yield BlindSpot(permission, "no_events", text)
     elif coverage[UsageSource.CHANNELS].first_ms is None:
         text = "Without per-channel Prometheus metrics, Warren can't see publishes or basic.get."
         yield from _iter_write_and_read_blind_spots("no_channel_metrics", text)
@@ -209,29 +198,29 @@ def _find_monitoring_limitations_for_user(rows: list[Any], clients: tuple[UsageC
     if protocols := sorted({client.protocol for client in clients} - {AMQP_091}):
         text = f"The user connects with {', '.join(protocols)}. RabbitMQ reports operations fully only for AMQP 0-9-1."
         for permission in ("configure", "write", "read"):
-            yield BlindSpot(permission, "protocol", _list_operations_for_permission(permission), text)
+            yield BlindSpot(permission, "protocol", text)
     if unsampled := sum(row.count for row in rows if row.operation == UsageOperation.UNSAMPLED_CHANNEL):
         channels = format_count_with_noun(unsampled, "short-lived channel")
         text = f"{channels} left no metrics, so Warren may have missed a publish or basic.get."
         yield from _iter_write_and_read_blind_spots("short_channels", text)
     if _has_used_unknown_queue_or_exchange(rows, UsageOperation.UNKNOWN_PUBLISH, UsageOperation.PUBLISH):
         text = "A client may publish to exchanges that Warren can't identify. Restart the client to find out."
-        yield BlindSpot("write", "unknown_exchanges", (UsageOperation.PUBLISH,), text)
+        yield BlindSpot("write", "unknown_exchanges", text)
     if _has_used_unknown_queue_or_exchange(rows, UsageOperation.UNKNOWN_GET, UsageOperation.GET):
         text = "A client may use basic.get on queues that Warren can't identify. Restart the client to find out."
-        yield BlindSpot("read", "unknown_queues", (UsageOperation.GET,), text)
+        yield BlindSpot("read", "unknown_queues", text)
     if _has_used_unknown_queue_or_exchange(rows, UsageOperation.UNKNOWN_CONSUME, UsageOperation.POLLED):
         text = "A client has consumers that Warren can't list. Check the monitoring user's permissions in this vhost."
-        yield BlindSpot("read", "unknown_consumers", (UsageOperation.CONSUME,), text)
+        yield BlindSpot("read", "unknown_consumers", text)
     if any(not client.starts for client in clients):
         text = "Warren hasn't seen a client start, so its declarations and bindings are unknown. Restart the client."
-        yield BlindSpot("configure", "no_start", (UsageOperation.DECLARE, UsageOperation.DELETE), text)
-        yield BlindSpot("write", "no_start", (UsageOperation.BIND_TO, UsageOperation.FORWARD_TO), text)
-        yield BlindSpot("read", "no_start", (UsageOperation.BIND_FROM, UsageOperation.FORWARD_FROM), text)
+        yield BlindSpot("configure", "no_start", text)
+        yield BlindSpot("write", "no_start", text)
+        yield BlindSpot("read", "no_start", text)
     for row in rows:
         if row.operation == UsageOperation.OVERFLOW:
             text = "The user accessed more objects than Warren stores for one user."
-            yield BlindSpot(row.name, "overflow", _list_operations_for_permission(row.name), text)
+            yield BlindSpot(row.name, "overflow", text)
 
 
 def _has_used_unknown_queue_or_exchange(rows: list[Any], unknown: UsageOperation, known: UsageOperation) -> bool:

@@ -70,7 +70,6 @@ class CollectionMethodRow:
 class CollectionGapRow:
     """A period for which no permission usage was collected."""
 
-    source: UsageSource
     name: str
     start: dt.datetime
     end: dt.datetime
@@ -90,7 +89,6 @@ class UsageStatus:
 
     listening: bool
     vhost: str
-    queue: str
     sources: tuple[CollectionMethodRow, ...]
     gaps: tuple[CollectionGapRow, ...]
     gap_count: int
@@ -160,14 +158,12 @@ def load_usage_status(broker: Broker) -> UsageStatus:
     coverage = read_coverage(broker.pk, now - PERIOD_MS, now)
     sources = tuple(_build_usage_source_row(broker, state, one, now) for one in coverage.values())
     gaps = [
-        CollectionGapRow(
-            source, _SOURCES[source][0], _ms_to_datetime(gap.from_ms), _ms_to_datetime(gap.to_ms), gap.reason
-        )
+        CollectionGapRow(_SOURCES[source][0], _ms_to_datetime(gap.from_ms), _ms_to_datetime(gap.to_ms), gap.reason)
         for source, one in coverage.items()
         for gap in one.gaps
     ]
     gaps.sort(key=lambda gap: gap.end, reverse=True)
-    return UsageStatus(state.listening, state.vhost, state.queue, sources, tuple(gaps[:_ROWS]), len(gaps))
+    return UsageStatus(state.listening, state.vhost, sources, tuple(gaps[:_ROWS]), len(gaps))
 
 
 def list_recent_access_failures(broker: Broker, operation: UsageOperation, vhost: str = "") -> list[RecordedAction]:

@@ -76,8 +76,6 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
             form.add_errors({error.field: error.detail})
         except ActionRefusedError as error:
             problem = str(error)
-        except BrokerError as error:
-            problem = f"{error.detail} {error.remedy}".strip()
         else:
             return redirect("pages:access_plan", broker.pk, plan.pk)
     context = {
