@@ -135,14 +135,13 @@ def read_activity_per_user_and_vhost(
     return {pair: _build_usage(*pair, grouped[pair], coverage, since_ms, with_startup=with_startup) for pair in wanted}
 
 
-def read_refused_operations(broker: Broker, since_ms: int = 0, *, user: str | None = None) -> list[Refusal]:
+def read_refused_operations(broker: Broker, since_ms: int = 0) -> list[Refusal]:
     """Return the operations that the broker has refused since `since_ms`, newest first.
 
     These are recorded only if the broker's log exchange is enabled.
     """
     rows = Observation.objects.filter(broker=broker, operation=UsageOperation.REFUSED, last_ms__gte=since_ms)
     fields = ("user", "vhost", "detail", "kind", "name", "first_ms", "last_ms", "count")
-    rows = rows if user is None else rows.filter(user=user)
     return [Refusal(*values) for values in rows.order_by("-last_ms").values_list(*fields)]
 
 

@@ -2,8 +2,7 @@
 
 import logging
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 
 from django.db import DatabaseError, InterfaceError, connections
 
@@ -32,12 +31,12 @@ class ListenerThreads:
         self._stop = threading.Event()
         self._threads: list[threading.Thread] = []
 
-    def start_due_listeners(self, broker_id: int | None = None) -> int:
+    def start_due_listeners(self) -> int:
         """Start the enabled listeners that aren't running in any process, and return how many were started."""
         due = find_listeners_to_start(clock.now_ms()).values_list("pk", flat=True)
         self._threads = [thread for thread in self._threads if thread.is_alive()]
         started = 0
-        for pk in list(due if broker_id is None else due.filter(pk=broker_id)):
+        for pk in list(due):
             if not self._stop.is_set() and (lease := leases.acquire_lease(UsageState.objects.filter(pk=pk), LEASE_MS)):
                 thread = threading.Thread(target=self._run, args=(pk, lease), name=f"usage {pk}", daemon=True)
                 self._threads.append(thread)
@@ -59,17 +58,6 @@ class ListenerThreads:
             logger.warning("Broker %s: the usage listener is waiting for the database: %s", broker_id, error)
         finally:
             connections.close_all()
-
-
-@contextmanager
-def listen_in_background(broker: Broker) -> Iterator[None]:
-    """Run a broker's event listener in a background thread during the `with` block, if the listener is enabled."""
-    listeners = ListenerThreads()
-    listeners.start_due_listeners(broker.pk)
-    try:
-        yield
-    finally:
-        listeners.stop(30)
 
 
 def run_listener(broker_id: int, lease: Lease, stop: threading.Event) -> None:

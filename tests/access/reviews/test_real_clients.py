@@ -14,13 +14,12 @@ from brokers.access.reviews.lifecycle import NewReview
 from brokers.access.reviews.models import Decision
 from brokers.access.suggestions.vhost_objects import read_vhost_objects
 from brokers.access.usage.evidence import read_refused_operations, read_user_activity
-from brokers.access.usage.listener import listen_in_background
 from brokers.access.usage.settings import disable_listener, enable_listener
 from brokers.core.clock import now_ms
 from brokers.detection.detectors.narrowing import find_access_problems
 from brokers.registry.models import Broker
 from tests.access.edits.conftest import apply
-from tests.access.usage.conftest import add_user, connect_as
+from tests.access.usage.conftest import add_user, connect_as, listen_in_background
 from tests.access.usage.test_listener import wait_for_listener
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.own_broker import run_own_broker
@@ -131,7 +130,7 @@ def test_clients_keep_working_with_the_suggested_permissions(rabbit, tmp_path, m
     wait_until(lambda: run_poll_now(broker.pk) and broker.snapshots.exists(), 60, "the first poll")
     apps = Applications(rabbit, vhost, tmp_path)
     enable_listener(broker)
-    with listen_in_background(broker):
+    with listen_in_background():
         wait_for_listener(broker)
         with apps.running():
             wait_until(lambda: read_vhost_objects(broker, vhost, now_ms())[vhost].fetched, 60, "the queue's counters")

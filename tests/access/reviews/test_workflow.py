@@ -191,7 +191,7 @@ def test_change_that_breaks_a_client_can_be_undone(shop):
     shop.observe(shop.reports, "refused", "queue", "exports")
     refused = problems(10)[shop.reports]
     assert (refused.severity, refused.links[0][0]) == ("critical", "Undo…")
-    refusal = read_refused_operations(place.broker, user=shop.reports)[0]
+    refusal = next(one for one in read_refused_operations(place.broker) if one.user == shop.reports)
     assert (refused.since_ms, refused.queues) == (refusal.last_ms, ((shop.vhost, "exports"),))
 
     client = signed_in(make_user("ana", Role.ADMINISTRATOR))

@@ -1,9 +1,12 @@
 """A broker with the event and log exchanges, and helpers for acting as its users."""
 
+from contextlib import contextmanager
+
 import pika
 import pytest
 
 from brokers.access.usage import store
+from brokers.access.usage.listener import ListenerThreads
 from brokers.access.usage.models import CoveredPeriod, UsageState
 from brokers.access.usage.operations import UsageSource
 from brokers.core.clock import DAY_MS, now_ms
@@ -16,6 +19,17 @@ def event_broker(tmp_path_factory):
     folder = tmp_path_factory.mktemp("events") / "node"
     with run_own_broker("4.2", folder, config=config, plugins=["rabbitmq_event_exchange"]) as broker:
         yield broker
+
+
+@contextmanager
+def listen_in_background():
+    """Run the enabled event listeners during the `with` block."""
+    listeners = ListenerThreads()
+    listeners.start_due_listeners()
+    try:
+        yield
+    finally:
+        listeners.stop(30)
 
 
 def add_user(broker, vhost, name, pattern=".*"):

@@ -8,7 +8,6 @@ from brokers.access.models import AccessChange
 from brokers.access.state import fetch_records
 from brokers.access.usage import coverage, queue_limits, session
 from brokers.access.usage.evidence import read_refused_operations, read_user_activity
-from brokers.access.usage.listener import listen_in_background
 from brokers.access.usage.models import Observation, UsageState
 from brokers.access.usage.operations import UsageSource
 from brokers.access.usage.settings import disable_listener, enable_listener
@@ -16,7 +15,7 @@ from brokers.core.clock import now_ms
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.timeline.queries import TimelineTarget, read_timeline
-from tests.access.usage.conftest import add_user, connect_as
+from tests.access.usage.conftest import add_user, connect_as, listen_in_background
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker
@@ -64,7 +63,7 @@ def wait_for_uses(broker, user, vhost, expected):
 def test_listener_records_broker_events(event_broker, vhost, shop):
     read_definitions(shop.pk)
     history.record_access_changes(shop, fetch_records(shop))
-    with listen_in_background(shop):
+    with listen_in_background():
         wait_for_listener(shop)
         user = add_user(event_broker, vhost, "app", "^(orders|amq\\.)")
         with connect_as(event_broker, vhost, user, "bestellung-ü 4711") as connection:
@@ -94,7 +93,7 @@ def test_listener_records_broker_events(event_broker, vhost, shop):
     (client,) = read_user_activity(shop, user, vhost, 0).clients
     assert (client.name, client.protocol, client.host) == ("bestellung-ü *", "AMQP 0-9-1", "127.0.0.1")
     assert [(row.host, row.count) for row in failures] == [("127.0.0.1", 1)]
-    (refusal,) = read_refused_operations(shop, user=user)
+    (refusal,) = [one for one in read_refused_operations(shop) if one.user == user]
     assert (refusal.vhost, refusal.operation, refusal.name) == (vhost, "queue.declare", "pay'ments")
     assert "private" not in str(list(Observation.objects.values()))
 
@@ -112,7 +111,7 @@ def test_history_names_the_member_instead_of_warrens_user(event_broker, vhost, s
     api = make_api_client(make_user("ana", Role.ADMINISTRATOR))
     user = add_user(event_broker, vhost, "app")
     history.record_access_changes(shop, fetch_records(shop))
-    with listen_in_background(shop):
+    with listen_in_background():
         wait_for_listener(shop)
         values = {"user": user, "vhost": vhost, "configure": "", "write": "", "read": "^a$"}
         assert api.status(f"/brokers/{shop.pk}/operations/permission.set", "POST", values) == 200
@@ -133,7 +132,7 @@ def test_listener_reports_lost_events(event_broker, vhost, shop, monkeypatch):
     def gaps():
         return [gap.reason for gap in read_user_activity(shop, user, vhost, 0).coverage[UsageSource.EVENTS].gaps]
 
-    with listen_in_background(shop):
+    with listen_in_background():
         wait_for_listener(shop)
         connection = connect_as(event_broker, vhost, user, "app")
         channel = connection.channel()
@@ -141,7 +140,7 @@ def test_listener_reports_lost_events(event_broker, vhost, shop, monkeypatch):
         wait_for_uses(shop, user, vhost, {("declare", "before")})
     channel.exchange_declare("meanwhile")
     channel.basic_publish("before", "", b"")
-    with listen_in_background(shop):
+    with listen_in_background():
         wait_for_uses(shop, user, vhost, {("declare", "before"), ("declare", "meanwhile"), ("publish", "before")})
     assert gaps() == []
 
@@ -152,7 +151,7 @@ def test_listener_reports_lost_events(event_broker, vhost, shop, monkeypatch):
         passive = admin.channel()
         name = queue_path.rpartition("/")[2]
         wait_until(lambda: passive.queue_declare(name, passive=True).method.message_count == 100, 60, "a full queue")
-    with listen_in_background(shop):
+    with listen_in_background():
         assert wait_until(gaps, 60, "the gap")[0] == "The listener's queue was full, so RabbitMQ dropped events."
         disable_listener(shop)
         wait_until(lambda: event_broker.api("GET", queue_path, expect=(404,)) is None, 60, "the queue's deletion")

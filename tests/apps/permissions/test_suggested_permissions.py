@@ -7,7 +7,6 @@ from django.db.models import F
 
 from brokers.access.reviews import decisions, lifecycle
 from brokers.access.reviews.models import Decision
-from brokers.access.usage.listener import listen_in_background
 from brokers.access.usage.models import CoveredPeriod, Observation
 from brokers.access.usage.settings import enable_listener
 from brokers.core.clock import DAY_MS
@@ -16,6 +15,7 @@ from dashboard.access.queries.findings import filter_findings_by_vhost
 from dashboard.access.queries.findings_cache import wait_for_findings
 from dashboard.access.queries.permission_cache import get_cached_permission_index
 from tests.access.edits.conftest import apply
+from tests.access.usage.conftest import listen_in_background
 from tests.access.usage.test_listener import wait_for_listener
 from tests.apps.permissions.catalog import APPLICATIONS, PERMISSIONS
 from tests.apps.permissions.deployment import VHOST, Deployment, install_program
@@ -124,7 +124,7 @@ def test_applications_keep_working_and_remaining_access_has_findings(rabbit, wat
     with Deployment(rabbit, tmp_path / "first", OLD_HOSTNAME).running() as apps:
         assert not (unfinished := apps.wait_for_work()), unfinished
     enable_listener(watched)
-    with listen_in_background(watched):
+    with listen_in_background():
         wait_for_listener(watched)
         with Deployment(rabbit, tmp_path / "observed", OLD_HOSTNAME).running() as apps:
             assert not (unfinished := apps.wait_for_work()), unfinished
