@@ -9,13 +9,11 @@ from typing import Any, Final
 from brokers.access import history
 from brokers.access.definitions import build_admin_tag_required_error
 from brokers.access.models import AccessSeen
-from brokers.access.state import fetch_records
+from brokers.access.state import fetch_records, get_management_api
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.jobs.periodic.parts import run_part
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorizedError
-from brokers.rabbitmq.management.client import Management
-from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 
 _EVERY_MS: Final = 60_000
@@ -55,8 +53,7 @@ def _require_administrator(broker: Broker) -> None:
 
     Checking first avoids denied requests, each of which RabbitMQ would log.
     """
-    client = get_management_user_client(broker)
-    user = Management(client.endpoint, client=client).whoami()
+    user = get_management_api(broker).whoami()
     if "administrator" not in user.tag_set:
         raise build_admin_tag_required_error(broker, user.name)
 

@@ -162,14 +162,14 @@ def _fetch_resource_or_none[T](api: Management, segments: list[str], shape: type
         if "/" in "".join(segments):
             api.raise_if_proxy_mishandles_slashes(answer)
         return None
-    return _decode_response(api, answer, shape)
+    return decode_response(api, answer, shape)
 
 
 def _fetch_resource[T](api: Management, segments: list[str], shape: type[T]) -> T:
-    return _decode_response(api, api.get(segments), shape)
+    return decode_response(api, api.get(segments), shape)
 
 
-def _decode_response[T](api: Management, answer: BrokerResponse, shape: type[T]) -> T:
+def decode_response[T](api: Management, answer: BrokerResponse, shape: type[T]) -> T:
     if answer.status != 200:
         raise response_errors.build_status_error(answer, api.endpoint, missing_tag=_TAG, root=True)
     with response_errors.translate_decode_errors(answer, api.endpoint):

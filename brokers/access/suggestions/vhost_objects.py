@@ -8,14 +8,13 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.rabbitmq.http import response_errors
+from brokers.access.state import decode_response, get_management_api
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Overview
 from brokers.rabbitmq.own_queues import is_replay_exchange, is_tap_object
 from brokers.rabbitmq.permissions.decision import list_passive_declare_permissions
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.rabbitmq.versions import parse_major_minor_version
-from brokers.registry.connections import get_management_user_client
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.temporary_queues import classify_stored_queues, is_temporary_queue
@@ -150,12 +149,9 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
 
     The result is keyed by vhost name. Raises BrokerError if a request fails.
     """
-    client = get_management_user_client(broker)
-    api = Management(client.endpoint, client=client)
-    queues, exchanges = (
-        _fetch_objects_by_vhost(api, "queues", vhost, _QUEUE_COLUMNS),
-        _fetch_objects_by_vhost(api, "exchanges", vhost, _EXCHANGE_COLUMNS),
-    )
+    api = get_management_api(broker)
+    queues = _fetch_objects_by_vhost(api, "queues", vhost, _QUEUE_COLUMNS)
+    exchanges = _fetch_objects_by_vhost(api, "exchanges", vhost, _EXCHANGE_COLUMNS)
     sources: dict[str, dict[Resource, set[str]]] = defaultdict(lambda: defaultdict(set))
     for binding in api.list_bindings(vhost or None):
         if binding.source and not is_replay_exchange(binding.source):
@@ -200,13 +196,10 @@ def _select_temporary_queues(broker: Broker, vhost: str, queues: list[_ListedObj
 
 def _fetch_objects_by_vhost(api: Management, kind: str, vhost: str, columns: str) -> dict[str, list[_ListedObject]]:
     answer = api.get([kind, vhost] if vhost else [kind], {"columns": columns})
-    if answer.status != 200:
-        raise response_errors.build_status_error(answer, api.endpoint, missing_tag="administrator", root=True)
     by_vhost = defaultdict[str, list[_ListedObject]](list)
-    with response_errors.translate_decode_errors(answer, api.endpoint):
-        for listed in msgspec.json.decode(answer.body, type=list[_ListedObject]):
-            if not is_tap_object(listed.name) and (kind == "queues" or not is_replay_exchange(listed.name)):
-                by_vhost[listed.vhost].append(listed)
+    for listed in decode_response(api, answer, list[_ListedObject]):
+        if not is_tap_object(listed.name) and (kind == "queues" or not is_replay_exchange(listed.name)):
+            by_vhost[listed.vhost].append(listed)
     return by_vhost
 
 
