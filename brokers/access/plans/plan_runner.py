@@ -3,6 +3,7 @@
 import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Final
 
 import msgspec
@@ -35,11 +36,13 @@ from brokers.rabbitmq.errors import (
     UnreachableError,
     quote_name,
 )
+from brokers.rabbitmq.http.client import Client
 from brokers.registry.connections import get_management_user_client
 
 # After this long, another process may resume a plan whose process died.
 LEASE_MS: Final = 70_000
 _RETRY_S: Final = 1.0
+_IDS_PER_QUERY: Final = 500
 # After these errors, the request certainly had no effect.
 _NOT_DONE: Final = frozenset(
     {
@@ -179,9 +182,9 @@ def run_plan(
     Either callback may raise an exception to stop the run.
     """
     rows = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE).order_by("number")
-    return _PlanRunner(plan, lease, patience_s, check, password, before_delete).execute(
-        rows.filter(password=True) if passwords_only else rows
-    )
+    client = get_management_user_client(plan.broker)
+    runner = _PlanRunner(plan, lease, client, patience_s, check, password, before_delete)
+    return runner.execute(rows.filter(password=True) if passwords_only else rows)
 
 
 def finish_plan(plan: Plan, lease: Lease, problem: str, close: Closer, *, closes_all: bool) -> None:
@@ -231,29 +234,25 @@ def _verify_steps_took_effect(plan: Plan, records: Records) -> None:
     for row in plan.steps.exclude(outcome=StepOutcome.FAILED).filter(Q(outcome=StepOutcome.DONE) | Q(follows=True)):
         step = load_planned_change(row)
         (done if is_same_value(step.key, records.get(step.key), step.change.after) else undone).append(row.pk)
-    for some in _split_into_batches(done):
+    for some in batched(done, _IDS_PER_QUERY, strict=False):
         plan.steps.filter(pk__in=some, follows=True).update(outcome=StepOutcome.DONE, at_ms=now)
-    for some in _split_into_batches(undone):
+    for some in batched(undone, _IDS_PER_QUERY, strict=False):
         detail = "The broker now has a different value."
         plan.steps.filter(pk__in=some, outcome=StepOutcome.DONE).update(outcome=StepOutcome.FAILED, detail=detail)
 
 
+@dataclass
 class _PlanRunner:
-    def __init__(
-        self,
-        plan: Plan,
-        lease: Lease,
-        patience_s: float,
-        check: Callable[[int], None],
-        password: str,
-        before_delete: Callable[[Key], None],
-    ) -> None:
-        self.plan, self.lease, self.patience_s, self.check, self.password = plan, lease, patience_s, check, password
-        self.before_delete = before_delete
-        self.client = get_management_user_client(plan.broker)
-        self.begun = False
-        self.was_away = False
-        self.result = PlanRunResult()
+    plan: Plan
+    lease: Lease
+    client: Client
+    patience_s: float
+    check: Callable[[int], None]
+    password: str = field(repr=False)
+    before_delete: Callable[[Key], None]
+    begun: bool = False
+    was_away: bool = False
+    result: PlanRunResult = field(default_factory=PlanRunResult)
 
     def execute(self, rows: Iterable[PlanStep]) -> PlanRunResult:
         waiting = list(rows)
@@ -381,7 +380,3 @@ def _mark_request_sent(row: PlanStep, at_ms: int | None) -> None:
     """
     row.outcome, row.detail, row.at_ms = StepOutcome.NONE, "", at_ms
     row.save(update_fields=["outcome", "detail", "at_ms"])
-
-
-def _split_into_batches(ids: list[int]) -> Iterable[list[int]]:
-    return (ids[first : first + 500] for first in range(0, len(ids), 500))

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
+from itertools import batched
 
 import msgspec
 from django.db import transaction
@@ -125,9 +126,8 @@ def load_planned_change(row: PlanStep) -> PlannedChange:
 
 def _load_non_durable_objects(broker: Broker, vhosts: Collection[str]) -> dict[str, Objects]:
     """Return each vhost's non-durable queues and exchanges, which are not in the definitions export."""
-    names, by_vhost = sorted(vhosts), defaultdict[str, list[tuple[str, str]]](list)
-    for first in range(0, len(names), _VHOSTS_AT_ONCE):
-        some = names[first : first + _VHOSTS_AT_ONCE]
+    by_vhost = defaultdict[str, list[tuple[str, str]]](list)
+    for some in batched(sorted(vhosts), _VHOSTS_AT_ONCE, strict=False):
         rows = BrokerObject.objects.filter(broker=broker, kind__in=_OBJECTS, vhost__in=some, gone_ms=None)
         for vhost, kind, name, stored in rows.values_list("vhost", "kind", "name", "detail").iterator():
             detail = msgspec.json.decode(bytes(stored), type=_Durability)

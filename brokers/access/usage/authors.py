@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from itertools import batched
 from typing import Final, NamedTuple
 
 from django.dispatch import Signal
@@ -56,9 +57,8 @@ class AuthorLookup:
 
     def __init__(self, broker_id: int, subjects: Iterable[str]) -> None:
         self._events: dict[tuple[str, bool], list[tuple[int, str]]] = defaultdict(list)
-        wanted = list(set(subjects))
-        for start in range(0, len(wanted), _CHUNK):
-            rows = ChangeEvent.objects.filter(broker_id=broker_id, subject__in=wanted[start : start + _CHUNK])
+        for wanted in batched(set(subjects), _CHUNK, strict=False):
+            rows = ChangeEvent.objects.filter(broker_id=broker_id, subject__in=wanted)
             for subject, deleted, at_ms, author in rows.values_list("subject", "deleted", "at_ms", "author"):
                 self._events[subject, deleted].append((at_ms, author))
 

@@ -4,6 +4,7 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from itertools import batched
 from typing import Final, NamedTuple
 
 from django.db import transaction
@@ -75,16 +76,8 @@ class ActivityBatch:
         if key.kind == "queue" and self.is_temporary.get((key.vhost, key.name)) and is_instance_name(name):
             pattern = build_family_regex(name)
         user, vhost = replace_nul_characters(key.user[:255]), replace_nul_characters(key.vhost[:255])
-        key = ActivityKey(
-            user,
-            vhost,
-            key.operation,
-            key.kind,
-            "" if pattern else name,
-            pattern,
-            key.client,
-            replace_nul_characters(key.detail),
-        )
+        detail = replace_nul_characters(key.detail)
+        key = key._replace(user=user, vhost=vhost, name="" if pattern else name, pattern=pattern, detail=detail)
         self.merge(key, ActivityStats(name, at_ms, at_ms, count, replace_nul_characters(host), rate))
 
     def merge(self, key: ActivityKey, seen: ActivityStats) -> None:
@@ -102,13 +95,12 @@ def compute_digest(parts: Iterable[str]) -> str:
 
 def save_batch(broker_id: int, batch: ActivityBatch) -> None:
     """Save a batch of user activity, in several short transactions so that polling isn't blocked."""
-    rows = list(batch.rows.items())
     created = 0
-    for start in range(0, len(rows), _CHUNK):
+    for rows in batched(batch.rows.items(), _CHUNK, strict=False):
         with transaction.atomic():
             if UsageState.objects.select_for_update().only("pk").filter(pk=broker_id).first() is None:
                 return  # The broker was removed.
-            new = _update_existing_rows(broker_id, dict(rows[start : start + _CHUNK]))
+            new = _update_existing_rows(broker_id, dict(rows))
             if new:
                 new = _update_existing_rows(broker_id, _merge_rows_into_families(broker_id, new, batch.is_temporary))
             new = _update_existing_rows(broker_id, _merge_rows_over_per_user_limits(broker_id, new)) if new else {}
@@ -212,6 +204,6 @@ def _delete_oldest_observations(rows: QuerySet[Observation], limit: int) -> int 
     if excess <= 0:
         return None
     oldest = list(rows.order_by("last_ms").values_list("pk", "last_ms")[: excess + limit // 20])
-    for start in range(0, len(oldest), _CHUNK):
-        Observation.objects.filter(pk__in=[pk for pk, _ in oldest[start : start + _CHUNK]]).delete()
+    for some in batched(oldest, _CHUNK, strict=False):
+        Observation.objects.filter(pk__in=[pk for pk, _ in some]).delete()
     return oldest[-1][1]

@@ -212,18 +212,13 @@ def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None, *, membe
                 user=effect.user,
                 vhost=effect.vhost,
                 connects=effect.enters,
-                gains=[_serialize_affected_objects(some) for some in effect.gains],
-                losses=[_serialize_affected_objects(some) for some in effect.losses],
+                gains=[TouchedItem.from_orm(some) for some in effect.gains],
+                losses=[TouchedItem.from_orm(some) for some in effect.losses],
                 undecided=effect.undecided,
             )
             for effect in preview.effects
         ],
-        connections=[
-            ConnectionsItem(
-                user=clients.user, vhost=clients.vhost, count=clients.count, why=clients.why, names=list(clients.names)
-            )
-            for clients in preview.connections
-        ],
+        connections=[ConnectionsItem.from_orm(clients) for clients in preview.connections],
         connections_unknown=preview.unseen or None,
         connection_check=_serialize_connection_check(check) if (check := load_connection_check(plan)) else None,
         warnings=[
@@ -248,7 +243,3 @@ def _serialize_connection_check(check: ConnectionCheck) -> ConnectionCheckItem:
         still_open=None if check.still_open is None else still_open,
         error=check.error or None,
     )
-
-
-def _serialize_affected_objects(some: Any) -> TouchedItem:
-    return TouchedItem(permission=some.permission, count=some.count, names=list(some.names))
