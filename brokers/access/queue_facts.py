@@ -18,7 +18,7 @@ from brokers.registry.models import Broker, BrokerObject
 _USES: Final = PERMISSION_OF.keys() - {UsageOperation.DELETE}
 
 
-class _QueueFlags(msgspec.Struct, frozen=True):
+class _Durability(msgspec.Struct, frozen=True):
     durable: bool | None = None
     exclusive: bool | None = None
 
@@ -46,14 +46,19 @@ class QueueFacts:
         return owners
 
 
+def is_shared_and_non_durable(detail: bytes) -> bool:
+    """Return whether a stored queue or exchange is neither durable nor exclusive."""
+    flags = msgspec.json.decode(detail, type=_Durability)
+    return flags.durable is False and not flags.exclusive
+
+
 def load_queue_facts(broker: Broker, now_ms: int) -> QueueFacts:
     """Read the facts from the database. Exclusive queues are omitted, because other connections can't use them."""
     non_durable = defaultdict[str, list[str]](list)
     may_be_non_durable = ContainsBytes("detail", Value(b'"durable":false'))
     rows = BrokerObject.objects.filter(may_be_non_durable, broker=broker, kind="queue", gone_ms=None)
     for vhost, name, stored in rows.values_list("vhost", "name", "detail").iterator():
-        flags = msgspec.json.decode(bytes(stored), type=_QueueFlags)
-        if flags.durable is False and not flags.exclusive:
+        if is_shared_and_non_durable(bytes(stored)):
             non_durable[vhost].append(name)
     own_users = {broker.username, broker.acting_username}
     exchange_users, publishing = defaultdict[tuple[str, str], set[str]](set), set[str]()

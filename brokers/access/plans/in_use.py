@@ -18,7 +18,7 @@ from brokers.rabbitmq.permissions.findings import format_name_list
 from brokers.registry.models import Broker
 
 _DAYS: Final = 90
-_MAX_WARNINGS, _NAMED = 50, 3
+_MAX_WARNINGS: Final = 50
 
 
 def warn_about_revoking_used_permissions(
@@ -76,8 +76,7 @@ def _describe_lost_access(usage: Usage, before: Value, after: Value | None, engi
     for permission in before:
         names = {use.name for use in usage.get_operations_requiring_permission(permission)}
         if lost := sorted(name for name in names if is_permission_revoked(before, after, permission, name, engine)):
-            more = f" and {len(lost) - _NAMED:,} more" if len(lost) > _NAMED else ""
             yield (
                 f"{usage.user!r} loses {permission} access that it used in vhost {usage.vhost!r} in the last "
-                f"{_DAYS} days: {', '.join(map(repr, lost[:_NAMED]))}{more}."
+                f"{_DAYS} days: {format_name_list([repr(name) for name in lost])}."
             )

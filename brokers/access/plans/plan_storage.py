@@ -23,7 +23,7 @@ from brokers.access.plans.effects import Objects
 from brokers.access.plans.in_use import warn_about_revoking_used_permissions, warn_about_unseen_clients
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning, WarrenAccounts, build_plan_warnings, warn_about_new_names
-from brokers.access.queue_facts import load_queue_facts
+from brokers.access.queue_facts import is_shared_and_non_durable, load_queue_facts
 from brokers.access.records import Change, Key, Value, diff_records
 from brokers.access.state import fetch_access_state
 from brokers.core import clock
@@ -35,13 +35,6 @@ _OBJECTS = ("queue", "exchange")
 _VHOSTS_AT_ONCE = 500
 # The maximum number of effects stored per plan. Each can name a hundred queues.
 MOST_EFFECTS = 1_000
-
-
-class _Durability(msgspec.Struct, frozen=True):
-    """The flags that determine whether a queue or exchange appears in a definitions export."""
-
-    durable: bool | None = None
-    exclusive: bool | None = None
 
 
 def fetch_current_plan_fingerprint(broker: Broker, edits: tuple[Edit, ...]) -> str:
@@ -130,8 +123,7 @@ def _load_non_durable_objects(broker: Broker, vhosts: Collection[str]) -> dict[s
     for some in batched(sorted(vhosts), _VHOSTS_AT_ONCE, strict=False):
         rows = BrokerObject.objects.filter(broker=broker, kind__in=_OBJECTS, vhost__in=some, gone_ms=None)
         for vhost, kind, name, stored in rows.values_list("vhost", "kind", "name", "detail").iterator():
-            detail = msgspec.json.decode(bytes(stored), type=_Durability)
-            if detail.durable is False and not detail.exclusive:
+            if is_shared_and_non_durable(bytes(stored)):
                 by_vhost[vhost].append((kind, name))
     return dict(by_vhost)
 

@@ -5,7 +5,7 @@ decisions and close it.
 """
 
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from typing import Any
 
 from brokers.access import definitions
@@ -101,10 +101,7 @@ def record_decisions_for_remaining_entries(
     intent = {"decision": "suggested" if use_suggestions else "keep", "comment": comment}
     if include_tentative:
         intent["scope"] = "including suggestions with little evidence"
-    with (
-        _audit_review_action(actor, review, "access.review_decide", Role.OPERATOR, **intent) as done,
-        _convert_review_errors(actor.rights, review.broker),
-    ):
+    with _audit_review_action(actor, review, "access.review_decide", Role.OPERATOR, **intent) as done:
         count = decisions.record_remaining_decisions(
             review, actor.who, comment, use_suggestions=use_suggestions, seen=seen, include_tentative=include_tentative
         )
@@ -114,10 +111,7 @@ def record_decisions_for_remaining_entries(
 
 def refresh_review(actor: Actor, review: Review) -> int:
     """Update an access review with the current permissions and usage. Return how many entries must be decided again."""
-    with (
-        _audit_review_action(actor, review, "access.review_refresh", Role.OPERATOR),
-        _convert_review_errors(actor.rights, review.broker),
-    ):
+    with _audit_review_action(actor, review, "access.review_refresh", Role.OPERATOR):
         return lifecycle.refresh_review(review)
 
 
@@ -131,10 +125,7 @@ def create_plan_from_decisions(actor: Actor, review: Review) -> Plan:
 def close_review(actor: Actor, review: Review) -> None:
     """Close an access review and store its final report, after rechecking the broker's current permissions."""
     broker = review.broker
-    with (
-        _audit_review_action(actor, review, "access.review_close", Role.ADMINISTRATOR) as done,
-        _convert_review_errors(actor.rights, broker),
-    ):
+    with _audit_review_action(actor, review, "access.review_close", Role.ADMINISTRATOR) as done:
         lifecycle.refresh_review(review)
         index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
         findings = merge_usage_findings(index, compute_all_security_findings(index))
@@ -153,19 +144,21 @@ def close_review(actor: Actor, review: Review) -> None:
 
 def delete_review(actor: Actor, review: Review) -> None:
     """Delete an access review that hasn't been closed."""
-    with (
-        _audit_review_action(actor, review, "access.review_delete", Role.ADMINISTRATOR),
-        _convert_review_errors(actor.rights, review.broker),
-    ):
+    with _audit_review_action(actor, review, "access.review_delete", Role.ADMINISTRATOR):
         lifecycle.delete_review(review)
 
 
+@contextmanager
 def _audit_review_action(
     actor: Actor, review: Review, action: str, role: Role, **intent: Any
-) -> AbstractContextManager[AuditedAction]:
+) -> Iterator[AuditedAction]:
     vhost = review.vhost if role is Role.OPERATOR else ""
     intent = {"review": review.pk, **intent}
-    return act(actor, action, needs=role, broker=review.broker, vhost=vhost, subject=review.name, intent=intent)
+    with (
+        act(actor, action, needs=role, broker=review.broker, vhost=vhost, subject=review.name, intent=intent) as done,
+        _convert_review_errors(actor.rights, review.broker),
+    ):
+        yield done
 
 
 def _get_decision_values(entry: Entry) -> dict[str, str]:

@@ -123,9 +123,7 @@ def list_access_review_entries(
 
     Only the vhosts in which you are an operator are included.
     """
-    entries = list_review_entries(
-        get_api_rights(request), get_review_or_404(get_api_rights(request), broker_id, review_id)
-    )
+    entries = list_review_entries(get_api_rights(request), _get_review_or_404(request, broker_id, review_id))
     return build_page(
         request, query, [serialize_review_entry(entry) for entry in entries[query.page_slice]], entries.count()
     )
