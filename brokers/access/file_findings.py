@@ -55,8 +55,7 @@ def _check_for_undefined_users_and_vhosts(file: Definitions) -> Iterator[AccessF
         if names:
             says = (
                 f"The file has permissions for {format_name_list(sorted(names))} but defines no such {what}. "
-                "RabbitMQ will "
-                "reject the file."
+                "RabbitMQ will reject the file."
             )
             yield AccessFinding(f"no_such_{what}", Severity.CRITICAL, says, names=tuple(sorted(names)))
 

@@ -287,12 +287,10 @@ class _PlanRunner:
         return [row for row in rows if self._is_change_missing_on_broker(load_planned_change(row), records)]
 
     def _is_change_missing_on_broker(self, step: PlannedChange, records: Records) -> bool:
-        # A password can't be read back, so assume that it was lost.
-        return (
-            step.key.user in self.result.passwords
-            if step.password
-            else not is_same_value(step.key, records.get(step.key), step.change.after)
-        )
+        if step.password:
+            # A password can't be read back, so assume that it was lost.
+            return step.key.user in self.result.passwords
+        return not is_same_value(step.key, records.get(step.key), step.change.after)
 
     def _count_done_steps(self) -> int:
         return self.plan.steps.filter(outcome=StepOutcome.DONE).count()

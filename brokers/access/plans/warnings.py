@@ -249,7 +249,6 @@ def _warn_about_automatic_vhost_permissions(
     if vhosts:
         says = (
             f"RabbitMQ automatically grants {own.acting} full permissions in {format_name_list(vhosts)}, because "
-            "Warren "
-            "creates vhosts as that user."
+            "Warren creates vhosts as that user."
         )
         yield PlanWarning("creator", Severity.NOTICE, says)

@@ -145,11 +145,9 @@ def _suggest_narrowing(
 
 def count_names_no_longer_matched(before: str, after: str, names: frozenset[str], engine: Engine) -> int:
     """Count the names that the `before` pattern matches and the `after` pattern doesn't."""
-    return (
-        0
-        if before == after
-        else len(_find_matching_names(before, names, engine) - _find_matching_names(after, names, engine))
-    )
+    if before == after:
+        return 0
+    return len(_find_matching_names(before, names, engine) - _find_matching_names(after, names, engine))
 
 
 def _find_reason_not_to_suggest(evidence: ObservedActivity, tags: Collection[str]) -> str:

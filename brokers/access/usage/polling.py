@@ -116,15 +116,8 @@ def _record_unidentified_client_activity(
     by_name = {connection.name: connection for connection in connections}
 
     def record_operation(connection: ConnectionInfo, operation: UsageOperation) -> None:
-        batch.add(
-            ActivityKey(
-                connection.user or "",
-                connection.vhost,
-                operation,
-                client=normalize_client_name(connection.client_provided_name),
-            ),
-            now,
-        )
+        client = normalize_client_name(connection.client_provided_name)
+        batch.add(ActivityKey(connection.user or "", connection.vhost, operation, client=client), now)
 
     listed = Counter(consumer.channel.name for consumer in consumers)
     if channels is None:

@@ -75,9 +75,8 @@ def decide_access(access: AccessIndex, question: Question) -> AccessDecision:
     except _DeniedError as error:
         return AccessDecision(False, (str(error),))
     answers = [_evaluate_permission_check(access, row, check) for check in needed]
-    answers += (
-        _evaluate_topic_permissions(access, question) if all(answer.allowed is not False for answer in answers) else []
-    )
+    if all(answer.allowed is not False for answer in answers):
+        answers += _evaluate_topic_permissions(access, question)
     denied = next((answer for answer in answers if answer.allowed is False), None)
     if denied is not None:
         return denied

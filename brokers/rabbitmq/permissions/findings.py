@@ -129,8 +129,7 @@ def _audit_users(access: AccessIndex) -> Iterator[AccessFinding]:
         if "monitoring" in user.tag_list and "administrator" not in user.tag_list and missing:
             says = (
                 f"{name} can't monitor {format_name_list(missing)}. "
-                "Monitoring requires permissions in each vhost, even empty "
-                "ones."
+                "Monitoring requires permissions in each vhost, even empty ones."
             )
             yield AccessFinding("watcher", Severity.NOTICE, says, user=name, names=tuple(missing))
         open_ = sorted(everything.get(name, ()))

@@ -273,12 +273,8 @@ class _Rewriter:
         text = self.text
         start = self.at
         if self.old and text[start : start + 7] in _WORD_EDGES:
-            self.out.append(
-                b"(?:"
-                + _build_word_boundary()
-                + _WORD_EDGES[text[start : start + 7]] % format_character_class(WORD)
-                + b")"
-            )
+            edge = _WORD_EDGES[text[start : start + 7]] % format_character_class(WORD)
+            self.out.append(b"(?:" + _build_word_boundary() + edge + b")")
             self.at += 7
             return
         if re.compile(rb"\[[:.=][^]]*[:.=]\]").match(text, start):
@@ -326,9 +322,8 @@ class _Rewriter:
             if posix[2] not in POSIX:
                 raise BadExpressionError
             members = POSIX[posix[2]]
-            members = (
-                add_upper_and_lower_case(members) if self.caseless and posix[2] in {b"upper", b"lower"} else members
-            )
+            if self.caseless and posix[2] in {b"upper", b"lower"}:
+                members = add_upper_and_lower_case(members)
             return [ALL - members if posix[1] else members]
         if byte != 0x5C:
             self.at += 1

@@ -224,14 +224,10 @@ def build_findings_page(
 
 def filter_findings(findings: Iterable[AccessFinding], params: Mapping[str, str]) -> list[AccessFinding]:
     """Filter findings by `kind`, `user` and `vhost`."""
-    filters = [(field, params[name]) for name, field in _FILTERS if params.get(name)]
-    matching = list(findings)
-    for field, value in filters:
-        matching = [finding for finding in matching if getattr(finding, field) == value]
+    kind = params.get("kind", "")
+    user = params.get("user", "")
+    matching = [finding for finding in findings if kind in {"", finding.code} and user in {"", finding.user}]
     return list(filter_findings_by_vhost(matching, params.get("vhost", "")))
-
-
-_FILTERS: Final = (("kind", "code"), ("user", "user"))
 
 
 def _build_finding_group(index: PermissionIndex, alike: Sequence[AccessFinding]) -> FindingGroup:

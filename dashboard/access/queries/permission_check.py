@@ -202,11 +202,9 @@ def run_permission_check(visible: VisibleAccess, params: Mapping[str, str]) -> P
     fields = _parse_form_fields(params)
     access = visible.index.access
     if not fields["vhost"]:
-        having = (
-            list(access.vhosts)
-            if len(access.vhosts) == 1
-            else find_vhosts_containing_named_objects(visible.index, fields)
-        )
+        having = list(access.vhosts)
+        if len(access.vhosts) != 1:
+            having = find_vhosts_containing_named_objects(visible.index, fields)
         if len(having) != 1:
             problem = "Select a vhost in the top bar."
             return PermissionCheckResult(None, problem=problem, vhosts=tuple(having[:_NAMED_VHOSTS]))
@@ -321,13 +319,10 @@ def _check_single_user(visible: VisibleAccess, question: Question) -> Permission
     if question.operation != "connect" and enters.allowed:
         steps.append(Reason("yes", render_quoted_text_as_code(enters.why[0])))
         steps.append(Reason("yes", render_quoted_text_as_code(_BY_NAME[question.operation].requires)))
-        before = (
-            decide_access(visible.index.access_without_topic_permissions, question)
-            if decision.allowed is not True
-            else decision
-        )
-        if before.allowed and before is not decision:
-            steps += [Reason("yes", render_quoted_text_as_code(detail)) for detail in before.why]
+        if decision.allowed is not True:
+            before = decide_access(visible.index.access_without_topic_permissions, question)
+            if before.allowed:
+                steps += [Reason("yes", render_quoted_text_as_code(detail)) for detail in before.why]
     mark = {True: "yes", False: "no", None: "open"}[decision.allowed]
     steps += [Reason(mark, render_quoted_text_as_code(detail)) for detail in decision.why]
     verdict = CheckOutcome.SOME if some else _VERDICTS[decision.allowed]

@@ -111,9 +111,7 @@ def load_visible_permissions(rights: Rights, broker: Broker) -> VisibleAccess:
         if sees_all_vhosts:
             raise PermissionsUnavailableError(error.detail, error.remedy) from error
         raise PermissionsUnavailableError(f"Permissions on {broker.name} are currently unavailable.", "") from error
-    index = (
-        cached.value
-        if sees_all_vhosts
-        else restrict_to_vhosts(cached.value, rights.build_vhost_predicate_for_role(broker.pk, Role.OPERATOR))
-    )
+    index = cached.value
+    if not sees_all_vhosts:
+        index = restrict_to_vhosts(index, rights.build_vhost_predicate_for_role(broker.pk, Role.OPERATOR))
     return VisibleAccess(broker, index, cached.ended_ms, list_external_auth_backends(broker.pk), rights)

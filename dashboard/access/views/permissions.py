@@ -88,11 +88,9 @@ def get_security_findings_if_ready(access: VisibleAccess, vhost: str) -> Sequenc
     An empty `vhost` means all vhosts.
     """
     findings = wait_for_all_findings(access, _PATIENCE_S)
-    return (
-        None
-        if findings is None
-        else split_open_and_accepted_findings(access.broker, filter_findings_by_vhost(findings, vhost))[0]
-    )
+    if findings is None:
+        return None
+    return split_open_and_accepted_findings(access.broker, filter_findings_by_vhost(findings, vhost))[0]
 
 
 def build_tab_context(

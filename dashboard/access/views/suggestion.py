@@ -25,11 +25,9 @@ from dashboard.accounts.rights import Role, get_request_rights
 def show_permission_suggestion(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Suggest narrower permissions for one `user` in one `vhost`."""
     rights = get_request_rights(request)
-    broker, user, vhost = (
-        get_reviewable_broker(rights, broker_id),
-        request.GET.get("user", ""),
-        request.GET.get("vhost", ""),
-    )
+    broker = get_reviewable_broker(rights, broker_id)
+    user = request.GET.get("user", "")
+    vhost = request.GET.get("vhost", "")
     if not user or not vhost:
         raise Http404("Choose a user and a vhost.")
     context = {"broker": broker, "user_name": user, "vhost": vhost, "snapshot": None, "days": DEFAULT_DAYS}
