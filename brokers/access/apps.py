@@ -8,7 +8,6 @@ class AccessConfig(AppConfig):
     label = "access"
 
     def ready(self) -> None:
-        """Connect the signal handlers that record access changes and their authors."""
         from brokers.access import authors, jobs  # noqa: PLC0415 - models are there only now
         from brokers.access.usage.authors import authors_stored  # noqa: PLC0415
 

@@ -15,11 +15,7 @@ _MAX_CHANGES: Final = 2_000
 
 
 def record_access_change_authors(broker_id: int, since_ms: int, **_: Any) -> None:
-    """Fill in the author of each user or permission change detected since `since_ms`.
-
-    The author is the RabbitMQ user named in the matching broker event. That event can arrive before or after Warren
-    detects the change.
-    """
+    """Copy the authors of changes since `since_ms` from broker events, which can arrive before or after detection."""
     changes = AccessChange.objects.filter(broker_id=broker_id, at_ms__gte=since_ms, author="", by_whom="", plan=None)
     recent = list(changes.order_by("-at_ms")[:_MAX_CHANGES])
     if not recent or not has_recorded_who_made_changes(broker_id):
@@ -34,10 +30,7 @@ def record_access_change_authors(broker_id: int, since_ms: int, **_: Any) -> Non
 
 
 def _list_events_that_may_explain_change(change: AccessChange) -> list[tuple[str, bool]]:
-    """Return the broker events that could have caused a change, most direct cause first.
-
-    Each event is a pair: a hash that identifies the affected object, and whether the event is a deletion.
-    """
+    """Return the object's hash and whether it was deleted, for each possible cause. The most direct comes first."""
     subject = hash_object_identity(change.kind, *(name for name in (change.vhost, change.user) if name))
     if change.after is not None:
         # Clearing one of several limits changes the record, but doesn't delete it.

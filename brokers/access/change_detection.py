@@ -49,10 +49,7 @@ def _check_access(broker: Broker) -> None:
 
 
 def _require_administrator(broker: Broker) -> None:
-    """Raise ForbiddenError if the management user lacks the administrator tag.
-
-    Checking first avoids denied requests, each of which RabbitMQ would log.
-    """
+    """Raise ForbiddenError without the administrator tag. This avoids denied requests, which RabbitMQ would log."""
     user = get_management_api(broker).whoami()
     if "administrator" not in user.tag_set:
         raise build_admin_tag_required_error(broker, user.name)

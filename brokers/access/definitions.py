@@ -12,10 +12,7 @@ from brokers.registry.models import Broker, BrokerObject
 
 
 def fetch_users_and_permissions(broker: Broker) -> AccessIndex:
-    """Fetch the users and permissions of a running broker.
-
-    Requires the administrator tag. Raises BrokerError.
-    """
+    """Requires the administrator tag. Raises BrokerError."""
     client = get_management_user_client(broker)
     management = Management(get_http_clients(broker).endpoint, client=client)
     overview = management.fetch_overview()
@@ -33,10 +30,7 @@ def fetch_users_and_permissions(broker: Broker) -> AccessIndex:
 
 
 def _list_internal_exchanges(broker: Broker, definitions: Definitions) -> list[Exchange]:
-    """Return the internal exchanges that Warren has seen while polling.
-
-    RabbitMQ 4.3 leaves these exchanges out of its definitions export.
-    """
+    """Return the internal exchanges that polling has seen. RabbitMQ 4.3 omits them from its definitions export."""
     defined = {(exchange.vhost, exchange.name) for exchange in definitions.exchanges}
     rows = BrokerObject.objects.filter(broker=broker, kind="exchange", gone_ms=None)
     internal = []
@@ -49,10 +43,7 @@ def _list_internal_exchanges(broker: Broker, definitions: Definitions) -> list[E
 
 
 def _build_error_for_empty_definitions(broker: Broker, management: Management) -> BrokerError:
-    """Return an error that explains why the broker's definitions export is empty.
-
-    The usual cause is that the management user is not an administrator.
-    """
+    """The usual cause is that the management user is not an administrator."""
     user = management.whoami()
     if "administrator" in user.tag_set:
         detail = f"The definitions from {broker.name} contain no permissions."
@@ -61,7 +52,6 @@ def _build_error_for_empty_definitions(broker: Broker, management: Management) -
 
 
 def build_admin_tag_required_error(broker: Broker, user: str) -> ForbiddenError:
-    """Return the error for a management user that lacks the administrator tag."""
     detail = f"{user} needs the administrator tag to read permissions on {broker.name}."
     remedy = f"In the broker settings, enter a management user that has this tag. {NOT_ON_SHARED_PLANS}"
     return ForbiddenError(detail, remedy, missing_tag="administrator")

@@ -20,9 +20,9 @@ from brokers.rabbitmq.permissions.model import (
 from brokers.rabbitmq.permissions.reach import NameSet
 
 _TAGS: Final = frozenset({"administrator", "monitoring", "policymaker", "management", "impersonator", "protected"})
-# Matches expressions such as `^merchant1.*`, where a name that ends in a digit can be followed by anything.
 # A real password can contain any of these characters, so only a whole placeholder counts.
 _VARIABLE: Final = re.compile(r"\{\{.+\}\}|<%.+%>|\$\{\w+\}|\$\(\w+\)|\$[A-Z_]+|__[A-Z_]+__|ENC\[.+\]")
+# Matches expressions such as `^merchant1.*`, where a name that ends in a digit can be followed by anything.
 _OPEN_NUMBER: Final = re.compile(r"\^([\w-]*\d)(?:\.[*+])?")
 
 

@@ -117,10 +117,7 @@ def unpack_records(packed: bytes) -> Records:
 
 
 def _load_recent_plan_steps(broker: Broker, since_ms: int) -> dict[Key, PlanStep]:
-    """Return the most recent plan step that changed each user, vhost or permission.
-
-    Only steps that ran since `since_ms` or belong to a running plan are considered.
-    """
+    """Return the latest step for each record, among those that ran since `since_ms` or belong to a running plan."""
     running = Plan.objects.filter(broker=broker, claimed_until_ms__gt=clock.now_ms())
     steps = PlanStep.objects.exclude(outcome=StepOutcome.FAILED).select_related("plan")
     # Decoding a large plan once for each of its steps would hold the write lock for minutes.

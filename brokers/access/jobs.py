@@ -31,7 +31,6 @@ class PlanStoppedError(Exception):
 
 
 def connect_signals() -> None:
-    """Connect the signal handler that checks for access changes after each definitions fetch."""
     definitions_read.connect(_on_definitions_read, weak=False, dispatch_uid="access")
 
 
@@ -62,10 +61,7 @@ def enqueue_plan(plan: Plan, by_whom: str, allowance: Any, *, close_connections:
 
 
 def apply_plan(running: RunningJob, plan: Plan, before_delete: Callable[[Key], None], close: Closer) -> None:
-    """Apply the remaining steps of a plan.
-
-    `before_delete` is called just before a user or vhost is deleted. `close` closes connections.
-    """
+    """Apply the remaining steps. `before_delete` is called just before a user or vhost is deleted."""
     from brokers.access.plans import plan_runner  # noqa: PLC0415 - only workers of jobs need it
 
     total = plan.steps.count()

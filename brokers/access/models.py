@@ -88,10 +88,7 @@ class StepOutcome(models.TextChoices):
 
 
 class RecordChange(models.Model):
-    """The old and new values of a changed user, vhost, permission or limit.
-
-    `before` is null for a creation, and `after` is null for a deletion.
-    """
+    """The old and new values of a record. `before` is null for a creation, and `after` is null for a deletion."""
 
     kind = models.CharField(max_length=20, choices=[(str(kind), str(kind)) for kind in RecordKind])
     user = models.TextField(blank=True, default="")
@@ -107,8 +104,6 @@ class RecordChange(models.Model):
 
 
 class PlanStep(RecordChange):
-    """One change in a plan, with its outcome."""
-
     plan = models.ForeignKey(Plan, on_delete=models.CASCADE, related_name="steps")
     number = models.PositiveIntegerField()
     # The broker makes this change automatically as a side effect of another step.

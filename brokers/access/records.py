@@ -55,8 +55,6 @@ class VhostLimits(msgspec.Struct, frozen=True):
 
 
 class VhostWithMetadata(Vhost, frozen=True):
-    """A vhost with its metadata."""
-
     description: str | None = None
     tags: Any = ()
     default_queue_type: str | None = None
@@ -71,7 +69,6 @@ def build_records(
     topic_permissions: Iterable[TopicRow],
     vhost_limits: Iterable[VhostLimits],
 ) -> Records:
-    """Convert management API objects to records."""
     records: Records = {}
     for user in users:
         records[Key(RecordKind.USER, user.name)] = {"tags": sorted(set(user.tag_list))}
@@ -101,10 +98,7 @@ def diff_records(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> lis
 
 
 def is_same_value(key: Key, first: Value | None, second: Value | None) -> bool:
-    """Return whether two versions of a user, vhost, permission or limit are equivalent.
-
-    For a vhost, only its existence is compared.
-    """
+    """For a vhost, only its existence is compared."""
     return (first is None) == (second is None) if key.kind is RecordKind.VHOST else first == second
 
 

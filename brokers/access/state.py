@@ -29,8 +29,6 @@ _TAG = "administrator"
 
 
 class _DefinitionsWithLimits(Definitions, frozen=True):
-    """Definitions that include each user's limits."""
-
     users: tuple[UserWithLimits, ...] = ()
 
 
@@ -50,10 +48,7 @@ class AccessState:
 
 
 def fetch_access_state(broker: Broker) -> AccessState:
-    """Fetch users, vhosts, permissions, limits, queues and exchanges.
-
-    Requires the administrator tag. Raises BrokerError.
-    """
+    """Fetch the records, queues and exchanges. Requires the administrator tag. Raises BrokerError."""
     api = get_management_api(broker)
     overview = api.fetch_overview()
     definitions = _fetch_resource(api, ["definitions"], _DefinitionsWithLimits)
@@ -99,10 +94,7 @@ def fetch_user_permissions(api: Management, user: str, vhost: str) -> tuple[Perm
 
 
 def fetch_record(client: Client, key: Key) -> Value | None:
-    """Fetch one user, vhost, permission or limit, or return None if it doesn't exist.
-
-    Requires the administrator tag. Raises BrokerError.
-    """
+    """Return None if the record doesn't exist. Requires the administrator tag. Raises BrokerError."""
     api = Management(client.endpoint, client=client)
     users: tuple[UserWithLimits, ...] = ()
     vhosts: tuple[VhostWithMetadata, ...] = ()

@@ -18,7 +18,7 @@ _PLANS_AT_ONCE: Final = 20
 
 
 def tidy() -> int:
-    """Delete old changes, old plans and expired accepted risks, and return the number deleted."""
+    """Delete old changes and plans, and return the number deleted."""
     now = clock.now_ms()
     old = Q(made_ms__lt=now - KEEPS_MS) | Q(made_ms__lt=now - KEEPS_UNAPPLIED_MS, applied_ms=None)
     # The plan of a trial ages only once it is applied.

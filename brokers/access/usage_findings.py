@@ -43,10 +43,7 @@ _ROLES: Final = re.compile(
 def add_usage_findings(
     broker: Broker, access: AccessIndex, findings: Sequence[AccessFinding], now_ms: int
 ) -> list[AccessFinding]:
-    """Return the given audit findings, plus new ones based on observed client activity.
-
-    If a finding suggests a fix that would remove a permission in use, a warning is added to that finding.
-    """
+    """Add the findings that are based on usage, and a warning to each fix that would remove a permission in use."""
     fixes = [(one.user, one.vhost) for one in findings if one.fix and one.code not in TOPIC_CODES]
     usages = read_activity_per_user_and_vhost(broker, fixes, now_ms - PERIOD_MS) if fixes else {}
     checked = [
@@ -102,10 +99,7 @@ def _find_shared_accounts(broker: Broker, access: AccessIndex, now_ms: int) -> I
 
 
 def _guess_application_name(client: str) -> str:
-    """Guess the application's name from a connection name.
-
-    The guess is the first word that isn't a generic term such as "api" or "worker".
-    """
+    """Return the first word of a connection name that isn't a generic term such as "api" or "worker"."""
     words = re.findall(r"[^\W\d]+", _ROLES.sub(" ", client.lower().replace("_", " ")))
     return words[0] if words else ""
 
@@ -162,10 +156,7 @@ def _find_unused_read_or_write_permissions(
 
 
 def _load_used_permissions(broker: Broker, now_ms: int) -> dict[tuple[str, str], set[str]]:
-    """Return the permissions that each user has used in each vhost.
-
-    The set is empty for a user who connected but did nothing else.
-    """
+    """Return the used permissions by user and vhost. The set is empty for a user who only connected."""
     rows = Observation.objects.filter(broker=broker).exclude(operation__in=FAILURES)
     latest = rows.values_list("user", "vhost", "operation").annotate(latest=Max("last_ms"))
     used: dict[tuple[str, str], set[str]] = {}

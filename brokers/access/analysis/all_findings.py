@@ -68,7 +68,6 @@ def _get_sort_key(finding: AccessFinding) -> tuple[int, str, str, str, str]:
 
 
 def _audit_users_and_topic_permissions(access: AccessIndex) -> list[AccessFinding]:
-    """Return the security findings about users and topic permissions."""
     rows: dict[tuple[str, str], PermissionRow] = {}
     monitoring = {name for name, user in access.users.items() if "monitoring" in user.tag_list}
     reaching: set[str] = set()
@@ -84,10 +83,7 @@ def _audit_users_and_topic_permissions(access: AccessIndex) -> list[AccessFindin
 def _audit_permission_regexes_in_vhost(
     index: PermissionIndex, vhost: str, rows: Mapping[str, PermissionRow]
 ) -> Iterator[AccessFinding]:
-    """Yield the findings about a vhost's permission expressions.
-
-    Each distinct expression is checked once, and its findings are repeated for every user who has it.
-    """
+    """Check each distinct expression once, and repeat its findings for every user who has it."""
     alike: dict[tuple[str, str], list[str]] = {}
     for user, row in rows.items():
         for permission in PERMISSIONS:
@@ -118,10 +114,7 @@ def _is_invalid(text: str, engine: Engine) -> bool:
 
 
 def _build_access_index_for_one_user(index: PermissionIndex, row: PermissionRow, text: str) -> AccessIndex:
-    """Return a minimal `AccessIndex` for checking one user's permission regex, `text`, in one vhost.
-
-    To speed up the check, queues and exchanges that clearly don't match are left out.
-    """
+    """Return a minimal index for checking the regex `text`. For speed, it omits names that clearly don't match."""
     engine, queues, exchanges = index.access.engine, index.queues[row.vhost], index.exchanges[row.vhost]
     simple = is_simple_regex(text)
     prefixes = list_anchored_prefixes(text)

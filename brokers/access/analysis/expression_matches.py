@@ -26,7 +26,6 @@ class NameMatcher:
         self.given_up: set[str] = set()
 
     def find_matches(self, expression: str, engine: Engine) -> Sequence[str]:
-        """Return the names that match a permission regex."""
         if expression in {".*", "^.*"}:
             return self.all
         if classify_permission_regex(expression, engine) is MatchLevel.NONE:
@@ -35,10 +34,7 @@ class NameMatcher:
         return matches + self._match_names_one_by_one(expression, left, engine)
 
     def _match_names_one_by_one(self, expression: str, names: Sequence[str], engine: Engine) -> list[str]:
-        """Return the names that match a regex, testing them one at a time.
-
-        Some regexes take 10 ms per name, so matching stops at a time limit and the result may be incomplete.
-        """
+        """Some regexes take 10 ms per name, so matching stops at a time limit and the result may be incomplete."""
         matches = []
         ends = time.perf_counter() + (_PATIENCE_S if expression not in _slow else _SHORT_PATIENCE_S)
         for name in names:
@@ -53,10 +49,7 @@ class NameMatcher:
         return matches
 
     def count_matches(self, expression: str, engine: Engine) -> int:
-        """Return how many names match a permission regex.
-
-        The count is cached, because many users have the same regex.
-        """
+        """The count is cached, because many users have the same regex."""
         count = self._counts.get(expression)
         if count is None:
             if len(self._counts) >= _COUNTS:

@@ -15,7 +15,6 @@ KEY: Final = ("code", "user", "vhost", "permission", "expression", "names_digest
 
 
 def get_finding_key(finding: AccessFinding) -> tuple[str, ...]:
-    """Return the values that identify a finding."""
     return tuple(getattr(finding, name) for name in KEY)
 
 
@@ -42,7 +41,6 @@ def build_query_string_for_suggestion(finding: AccessFinding) -> str:
 
 
 def build_query_string_for_fix(index: PermissionIndex, finding: AccessFinding) -> str:
-    """Return the query string that prefills the edit form with a finding's fix."""
     access, row = index.access, index.access.rows.get((finding.user, finding.vhost))
     place = {"user": finding.user, "vhost": finding.vhost}
     if finding.code == OTHER_EXCHANGES and row is not None:

@@ -71,7 +71,6 @@ class PermissionIndex:
 
     @cached_property
     def queues(self) -> Mapping[str, NameMatcher]:
-        """Each vhost's queue names."""
         return {vhost: NameMatcher(self.access.queues.get(vhost, ())) for vhost in self.access.vhosts}
 
     @cached_property
@@ -96,10 +95,7 @@ class PermissionIndex:
 
 
 def restrict_to_vhosts(index: PermissionIndex, sees: Callable[[str], bool]) -> PermissionIndex:
-    """Return a copy of the index with only the vhosts for which `sees` returns true.
-
-    The copy keeps only the users who have permissions in those vhosts, and omits their tags.
-    """
+    """Return a copy with only the vhosts that `sees` accepts, and the users of those vhosts without their tags."""
     access = index.access
     vhosts = frozenset(filter(sees, access.vhosts))
     cached = index.parts.get(vhosts)

@@ -13,8 +13,6 @@ PERMISSIONS: Final = ("configure", "write", "read")
 
 
 class MatchLevel(StrEnum):
-    """Whether an expression matches all, some or no names."""
-
     ALL = "all"
     SOME = "some"
     NONE = "none"
@@ -39,7 +37,6 @@ _NOTHING: Final = frozenset({"", "^$", "$^", "^\\z", "\\A\\z"})
 
 @lru_cache(maxsize=50_000)
 def classify_permission_regex(expression: str, engine: Engine) -> MatchLevel:
-    """Return whether an expression matches all, some or no names with this regex engine."""
     if expression in _NOTHING:
         return MatchLevel.NONE
     if expression in EVERY_NAME:

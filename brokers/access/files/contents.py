@@ -96,7 +96,6 @@ class Contents:
         self.tags[user] = list(dict.fromkeys((*self.tags.get(user, ()), *known)))
 
     def add_object(self, place: str, kind: str, name: object, vhost: object, exchange_type: object = None) -> None:
-        """Add a queue or an exchange."""
         if why := explain(name or None) or explain(vhost or None):
             self.unresolved.append(Unresolved(place, f"{kind} name or vhost {why}", grants=False))
         elif kind == "queue":

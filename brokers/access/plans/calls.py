@@ -24,10 +24,7 @@ _PATIENT: Final = Limits(connect=2.5, read=55.0, total=60.0)
 
 
 class _StoredPassword(msgspec.Struct, frozen=True):
-    """A user's existing password hash, fetched so that it can be sent back when the user is updated.
-
-    Warren never saves the hash.
-    """
+    """A user's existing password hash, which an update must send back. Warren never saves the hash."""
 
     password_hash: str | None = None
     hashing_algorithm: str | None = None
@@ -45,10 +42,7 @@ def generate_password() -> str:
 
 
 def execute_step(client: Client, step: PlannedChange, now: Value | None, password: str | None) -> None:
-    """Apply one planned change to a user, vhost, permission or limit. Raises BrokerError.
-
-    `now` is the current value on the broker. `password` is the user's new password, if there is one.
-    """
+    """Apply one change. `now` is the broker's current value, and `password` a new password. Raises BrokerError."""
     calls = _AccessWriter(client)
     key, before, after = step.key, now or {}, step.change.after
     match key.kind:
@@ -87,11 +81,7 @@ class _AccessWriter:
         self.put_or_delete(["vhosts", name], body, _PATIENT)
 
     def write_user(self, name: str, after: Value | None, password: str | None, *, is_new: bool) -> None:
-        """Create, update or delete a user.
-
-        To keep the current password, an update fetches the user's password hash and sends it back. Otherwise, RabbitMQ
-        would clear the password.
-        """
+        """Create, update or delete a user. An update resends the hash, or RabbitMQ would clear the password."""
         if after is None:
             self.put_or_delete(["users", name], None)
             return
@@ -135,11 +125,7 @@ class _AccessWriter:
             self.put_or_delete(place, None)
 
     def _require_no_other_topic_permissions(self, key: Key) -> None:
-        """Raise ResponseError if the user has other topic permissions in the same vhost.
-
-        A topic permission with an empty exchange name can only be removed by clearing all of them, so the others would
-        be lost.
-        """
+        """Raise ResponseError if clearing all of the user's topic permissions in the vhost would remove others."""
         answer = self.api.get(["topic-permissions", key.vhost, key.user])
         if answer.status == HTTPStatus.NOT_FOUND:
             return
@@ -161,11 +147,7 @@ class _AccessWriter:
                 self.put_or_delete([*place, name], {"value": after[name]})
 
     def _put_user(self, name: str, body: dict[str, str], secret: str) -> None:
-        """Create or update a user on the broker.
-
-        If the broker's error message contains the password or its hash (`secret`), a generic error is raised so that
-        the secret doesn't leak.
-        """
+        """Create or update a user. An error that contains `secret` is replaced, so that the secret doesn't leak."""
         answer = self._send_request(["users", name], body, None)
         if answer.status < 300:
             return

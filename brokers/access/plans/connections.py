@@ -141,7 +141,6 @@ def find_affected_connections(
 
 
 def group_connections(connections: Iterable[AffectedConnection]) -> tuple[ConnectionsAtRisk, ...]:
-    """Summarize connections by user and vhost."""
     labels: dict[tuple[str, str, str], list[str]] = defaultdict(list)
     for one in connections:
         labels[one.user, one.vhost, one.why].append(one.label)

@@ -82,8 +82,6 @@ class PlanPreview(msgspec.Struct, frozen=True, omit_defaults=True):
 
 @dataclass(frozen=True, slots=True)
 class PlanDraft:
-    """A plan that has not been saved yet."""
-
     steps: tuple[PlannedChange, ...]
     preview: PlanPreview
     fingerprint: str
@@ -132,10 +130,7 @@ def compute_plan_fingerprint(state: AccessState, edits: tuple[Edit, ...], watchi
 
 
 def hash_contents_of_vhosts_to_delete(steps: Iterable[PlannedChange], access: AccessIndex) -> dict[str, str]:
-    """Return a hash of the contents of each vhost that the steps would delete.
-
-    Temporary queues are left out of the hash.
-    """
+    """Return a hash for each vhost. Temporary queues are left out."""
     deleted = list_objects_in_vhosts_to_delete(steps, access, {})
     return {vhost: hashlib.sha256(msgspec.json.encode(objects)).hexdigest() for vhost, objects in deleted.items()}
 
@@ -159,10 +154,7 @@ def _compute_target_state_and_steps(
 
 
 def _hash_plan(state: AccessState, planned: Sequence[PlannedChange], warned: Iterable[PlanWarning]) -> str:
-    """Return a hash of everything that the user confirms when applying a plan.
-
-    The hash covers the old and new values, the warning codes and the objects to be deleted.
-    """
+    """Hash everything that the user confirms: old and new values, warning codes and the objects to be deleted."""
     # Temporary queues come and go, so they must not make a plan stale.
     deleted = list_objects_in_vhosts_to_delete(planned, state.access, {})
     agreed: list[Any] = [[step.change, step.password, step.follows] for step in planned]
@@ -174,10 +166,7 @@ def _hash_plan(state: AccessState, planned: Sequence[PlannedChange], warned: Ite
 def find_resolved_and_new_findings(
     access: AccessIndex, before: Records, after: Records, planned: Sequence[PlannedChange], facts: QueueFacts
 ) -> tuple[tuple[str, ...], tuple[PlanWarning, ...]]:
-    """Compare the audit findings before and after a plan.
-
-    Return the resolved findings, and a warning for each finding that is new or remains.
-    """
+    """Return the findings that a plan resolves, and a warning for each finding that is new or remains."""
     rows = {(step.key.user, step.key.vhost) for step in planned if step.key.kind is RecordKind.PERMISSIONS}
     names = Counter(vhost for vhost, _ in access.exchanges)
     names.update({vhost: len(queues) for vhost, queues in access.queues.items()})

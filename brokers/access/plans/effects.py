@@ -23,10 +23,7 @@ Objects = Sequence[tuple[str, str]]
 
 
 class AffectedObjects(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The queues and exchanges on which a user gains or loses one permission.
-
-    `names` lists the first few as labels, such as "queue orders".
-    """
+    """The objects on which a user gains or loses a permission. `names` has the first few, such as "queue orders"."""
 
     permission: str
     count: int
@@ -59,11 +56,7 @@ class AccessEffect(msgspec.Struct, frozen=True, omit_defaults=True):
 def compute_access_changes_per_user(
     steps: Iterable[PlannedChange], access: AccessIndex, more: Mapping[str, Objects]
 ) -> list[AccessEffect]:
-    """Return the access that each user gains or loses in each vhost under a plan.
-
-    Users whose access stays the same are omitted. `more` supplies each vhost's temporary queues and exchanges, which
-    the definitions export leaves out.
-    """
+    """Omit users whose access stays the same. `more` has each vhost's temporary objects, which definitions lack."""
     ends = clock.monotonic() + _PATIENCE_S
     objects: dict[str, Objects] = {}
     all_effects = []

@@ -20,8 +20,6 @@ _PROTECTED: Final = "protected"
 
 @dataclass
 class Goal:
-    """The target state of a plan: its users, vhosts and permissions, and any password changes."""
-
     records: Records
     passwords: set[str] = field(default_factory=set)
 
@@ -29,12 +27,9 @@ class Goal:
 def compute_target_state(
     records: Mapping[Key, Value], edits: tuple[Edit, ...], access: AccessIndex, acting: str
 ) -> Goal:
-    """Return the users, vhosts and permissions that result from applying the edits in order.
+    """Apply the edits in order to a copy of the records. Raises EditError if an edit is invalid.
 
-    `acting` is the RabbitMQ user that will make the changes. It affects the result because RabbitMQ gives the creator
-    of a vhost full permissions in it.
-
-    Raises EditError if an edit is invalid.
+    `acting` is the user that will make the changes. RabbitMQ gives it full permissions in each vhost that it creates.
     """
     goal = Goal(dict(records))
     for number, edit in enumerate(edits, 1):
@@ -59,8 +54,6 @@ def filter_valid_edits(
 
 @dataclass
 class _EditApplier:
-    """Applies one edit to a plan's target users, vhosts and permissions."""
-
     goal: Goal
     access: AccessIndex
     acting: str
@@ -85,10 +78,7 @@ class _EditApplier:
         return key
 
     def require_unprotected_user(self) -> Key:
-        """Return the key of the user being edited, or raise EditError if that user has the `protected` tag.
-
-        RabbitMQ 4.2 and later refuse to change protected users through the HTTP API.
-        """
+        """Raise EditError for a user with the `protected` tag, which RabbitMQ 4.2 and later can't change over HTTP."""
         key = self.require_existing_user()
         if _PROTECTED in self.goal.records[key]["tags"] and parse_version_or_newest(self.access.rabbitmq) >= (4, 2):
             raise self.build_error(
@@ -135,15 +125,11 @@ class _EditApplier:
             self.goal.passwords.add(name)
 
     def delete_records(self, gone: Callable[[Key], bool]) -> None:
-        """Delete the records whose keys match a predicate."""
         for key in list(filter(gone, self.goal.records)):
             del self.goal.records[key]
 
     def set_permission_patterns(self, key: Key, missing: str) -> None:
-        """Update a user's permission patterns with those given in the edit.
-
-        Patterns that the edit omits are left unchanged. For a new permission, they default to `missing`.
-        """
+        """Patterns that the edit omits stay unchanged. For a new permission, they default to `missing`."""
         names = EXPRESSIONS[self.edit.operation]
         now = self.goal.records.get(key, {})
         expressions = {name: getattr(self.edit, name) for name in names}

@@ -24,7 +24,6 @@ _MAX_WARNINGS: Final = 50
 def warn_about_revoking_used_permissions(
     broker: Broker, steps: Sequence[PlannedChange], engine: Engine
 ) -> list[PlanWarning]:
-    """Return a warning for each permission that the plan removes although it is in use."""
     changes = {
         (step.key.user, step.key.vhost): (step.change.before, step.change.after)
         for step in steps

@@ -66,10 +66,7 @@ class StalePlanError(PlanError):
 
 @dataclass
 class PlanRunResult:
-    """The result of running a plan.
-
-    `passwords` maps users to their new passwords, which are shown once. `problem` explains why the run stopped early.
-    """
+    """`passwords` maps users to new passwords, which are shown once. `problem` says why the run stopped early."""
 
     passwords: dict[str, str] = field(default_factory=dict, repr=False)
     problem: str = ""
@@ -108,10 +105,7 @@ def claim_plan(plan: Plan, by_whom: str) -> Lease:
 
 
 def take_over_plan(plan: Plan) -> Lease:
-    """Acquire a plan's lease for a background job, even if another process holds it.
-
-    The previous holder stops before running its next step.
-    """
+    """Acquire the lease for a background job, even if it is held. The previous holder stops before its next step."""
     lease = Lease(Plan.objects.filter(pk=plan.pk), secrets.token_hex(8), LEASE_MS)
     lease.row.update(claim=lease.token, claimed_until_ms=clock.now_ms() + LEASE_MS, state=PlanState.APPLYING)
     return lease
@@ -224,10 +218,7 @@ def finish_plan(plan: Plan, lease: Lease, problem: str, close: Closer, *, closes
 
 
 def _verify_steps_took_effect(plan: Plan, records: Records) -> None:
-    """Check that each finished step took effect on the broker, and update its outcome.
-
-    Changes that RabbitMQ makes as a side effect of other steps are checked too.
-    """
+    """Update the outcome of each finished step, and of the changes that RabbitMQ makes as side effects."""
     now = clock.now_ms()
     done: list[int] = []
     undone: list[int] = []
@@ -277,10 +268,7 @@ class _PlanRunner:
             done += 1
 
     def _find_done_steps_missing_on_broker(self) -> list[PlanStep]:
-        """Return the finished steps whose changes are missing from the broker.
-
-        This can happen because a broker that is killed may lose its latest writes.
-        """
+        """A broker that is killed may lose its latest writes."""
         self.was_away = False
         records = fetch_records(self.plan.broker)
         rows = self.plan.steps.filter(outcome=StepOutcome.DONE, follows=False).order_by("number")
@@ -313,10 +301,7 @@ class _PlanRunner:
                 return
 
     def _record_changes_made_before_plan(self) -> None:
-        """Record earlier changes in the access history, so that they aren't attributed to this plan.
-
-        Calling this method again does nothing. Raises BrokerError.
-        """
+        """Record earlier changes once, so that the history doesn't attribute them to this plan. Raises BrokerError."""
         if not self.begun:
             began_ms = clock.now_ms()
             history.record_access_changes(self.plan.broker, fetch_records(self.plan.broker), began_ms=began_ms)
@@ -372,9 +357,6 @@ class _PlanRunner:
 
 
 def _mark_request_sent(row: PlanStep, at_ms: int | None) -> None:
-    """Record that a step's request is about to be sent.
-
-    If Warren never gets a response, this record shows that the step may have taken effect.
-    """
+    """Call this before sending. If no response arrives, the record shows that the step may have taken effect."""
     row.outcome, row.detail, row.at_ms = StepOutcome.NONE, "", at_ms
     row.save(update_fields=["outcome", "detail", "at_ms"])

@@ -38,10 +38,7 @@ MOST_EFFECTS = 1_000
 
 
 def fetch_current_plan_fingerprint(broker: Broker, edits: tuple[Edit, ...]) -> str:
-    """Return a hash of the changes that these edits would make to the broker right now.
-
-    A saved plan is out of date if its hash differs. Raises BrokerError or EditError.
-    """
+    """Hash what the edits would change now. A plan with another hash is stale. Raises BrokerError or EditError."""
     state = fetch_access_state(broker)
     return compute_plan_fingerprint(state, edits, broker.username or state.acting)
 
@@ -70,10 +67,7 @@ def create_access_plan(
     undo_of: Plan | None = None,
     notes: Iterable[PlanWarning] = (),
 ) -> Plan:
-    """Create and save a plan without changing the broker.
-
-    `notes` are extra warnings to show in the plan's preview. Raises BrokerError or EditError.
-    """
+    """Save a plan without changing the broker. `notes` are extra warnings. Raises BrokerError or EditError."""
     state = fetch_access_state(broker)
     facts = load_queue_facts(broker, clock.now_ms())
     drawn = build_plan_draft(

@@ -116,10 +116,7 @@ def _select_steps_watched_for_absence(steps: Sequence[PlanStep], now_ms: int) ->
 
 
 def find_clients_broken_by_steps(broker: Broker, changes: Sequence[WatchedStep], now_ms: int) -> list[Regression]:
-    """Return the clients that seem to have stopped working after the given permission changes.
-
-    At most one client is returned for each user and vhost.
-    """
+    """Return the clients that seem to have stopped working after the changes, at most one per user and vhost."""
     if not changes:
         return []
     steps = [one.step for one in changes if (one.current, one.since_ms) == (one.step.after, one.step.at_ms)]

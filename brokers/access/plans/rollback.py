@@ -79,10 +79,7 @@ def _was_step_applied(row: PlanStep, step: PlannedChange, records: Records, cut_
 
 
 def get_part_of_change_still_in_effect(step: PlannedChange, now: Value | None) -> PlannedChange | None:
-    """Return the part of an applied change that is still in effect, or None if nothing is.
-
-    `now` is the current value on the broker. Fields that someone has edited since are left out.
-    """
+    """Leave out the fields that were edited since, or return None if none remain. `now` is the broker's value."""
     key, before, after = step.change
     if is_same_value(key, now, after):
         return step
@@ -166,12 +163,10 @@ def _build_user_undo_edit(user: str, before: Value | None, after: Value | None) 
 
 
 def _get_previous_permission_patterns(before: Value, after: Value | None) -> Value:
-    """Return the permission patterns that a change replaced."""
     return {name: value for name, value in before.items() if after is None or after.get(name) != value}
 
 
 def _get_old_limits(before: Value | None, after: Value | None) -> dict[str, int | None]:
-    """Return the previous values of the limits that were changed."""
     before, after = before or {}, after or {}
     return {name: before.get(name) for name in (*before, *after) if before.get(name) != after.get(name)}
 

@@ -27,10 +27,7 @@ class PlannedChange:
 
 
 def compute_plan_steps(records: Mapping[Key, Value], goal: Goal, acting: str) -> list[PlannedChange]:
-    """Return the steps needed to bring a broker's users and permissions to the target state, in order.
-
-    Steps that change Warren's own user (`acting`) come last.
-    """
+    """Return the steps that reach the goal, in order. Those that change Warren's own user (`acting`) come last."""
     changed = {change.key: change for change in diff_records(records, goal.records)}
     for user in goal.passwords:
         key = Key(RecordKind.USER, user)
@@ -55,7 +52,6 @@ def may_narrow(before: Value | None, after: Value | None) -> bool:
 
 
 def explain_topic_permission_conflict(user: str, vhost: str) -> str:
-    """Return the error message for a topic permission that can't be removed on its own."""
     return (
         f"{quote_name(user)} has topic permissions with an empty exchange name in vhost {quote_name(vhost)}. The "
         "management API can only clear them together with the user's other topic permissions in that vhost. "
@@ -95,10 +91,7 @@ def _build_planned_change(change: Change, changed: Mapping[Key, Change], goal: G
 
 
 def _get_step_sort_key(step: PlannedChange, acting: str) -> int:
-    """Return a sort key that puts creations before deletions.
-
-    Changes to Warren's own user come last, because they could make later requests fail.
-    """
+    """Put creations before deletions. Warren's own user comes last, because changing it can break later requests."""
     key, gone = step.key, step.change.after is None
     if key == Key(RecordKind.USER, acting):
         return 9

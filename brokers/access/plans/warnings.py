@@ -25,8 +25,6 @@ _TAGS: Final = frozenset({"management", "policymaker", "impersonator", "protecte
 
 
 class PlanWarning(msgspec.Struct, frozen=True):
-    """A warning with a stable code, a severity and a message."""
-
     code: str
     severity: Severity
     says: str
@@ -155,7 +153,6 @@ def _warn_about_new_administrators(steps: Iterable[PlannedChange]) -> Iterator[P
 
 
 def list_new_administrators(steps: Iterable[PlannedChange]) -> list[str]:
-    """Return the users that gain the administrator tag."""
     changes = (step.change for step in steps)
     return [key.user for key, before, after in changes if _is_admin(key, after) and not _is_admin(key, before)]
 

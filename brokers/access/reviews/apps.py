@@ -10,7 +10,6 @@ class ReviewsConfig(AppConfig):
     label = "reviews"
 
     def ready(self) -> None:
-        """Connect the handler that updates reviews when an access plan finishes."""
         from brokers.access.signals import plan_finished  # noqa: PLC0415 - models are loaded only now
 
         plan_finished.connect(_on_access_plan_finished, dispatch_uid="reviews")

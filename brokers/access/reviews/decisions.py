@@ -99,10 +99,7 @@ def record_remaining_decisions(
 
 
 def create_plan_from_decisions(review: Review, member: str) -> Plan:
-    """Create a plan for the permission changes that reviewers have chosen but not yet applied.
-
-    Raises BrokerError, EditError or ReviewError.
-    """
+    """Plan the changes that were decided but not yet applied. Raises BrokerError, EditError or ReviewError."""
     refresh_review(review)
     pending = review.entries.filter(decision__in=CHANGING, applied_ms=None).order_by("pk")
     entries = list(pending)
@@ -134,10 +131,7 @@ def _set_decision(entry: Entry, decision: Decision, patterns: Mapping[str, str],
 
 
 def _validate_patterns(review: Review, entry: Entry, entered: Mapping[str, str]) -> dict[str, str]:
-    """Return the entered permission patterns that differ from the current ones.
-
-    Raises ReviewError if a pattern is invalid or would grant more access.
-    """
+    """Return the patterns that differ from the current ones. Raises ReviewError if one is invalid or grants more."""
     current, suggestion = entry.snapshot.permissions, entry.snapshot.suggestion
     patterns = {name: text for name, text in (entered or suggestion.patterns).items() if text != current[name]}
     if not patterns:

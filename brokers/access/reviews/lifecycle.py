@@ -89,10 +89,7 @@ def refresh_review(review: Review) -> int:
 
 
 def close_review(review: Review, member: str, build_report: Callable[[Review], str]) -> None:
-    """Close an access review and store its final report.
-
-    Callers should call `refresh_review` beforehand. Raises ReviewError if the review can't be closed.
-    """
+    """Store the final report. Call `refresh_review` first. Raises ReviewError if the review can't be closed."""
     with lock_open_review(review):
         if obstacle := explain_why_not_closable(review):
             raise ReviewError(obstacle)
@@ -182,11 +179,7 @@ def _update_entries_from_broker(review: Review, reading: ReviewData) -> int:
 
 
 def _sync_entry_with_broker(entry: Entry, current: Mapping[str, str] | None, step: PlanStep | None) -> bool:
-    """Update a review entry to match the user's current permissions on the broker.
-
-    If the permissions have changed unexpectedly, any decision on the entry is discarded. Return whether a decision was
-    discarded and must be made again.
-    """
+    """Discard the entry's decision if the permissions have changed unexpectedly, and return whether there was one."""
     if entry.is_access_change and current == entry.target:
         if entry.applied_ms is None:
             _mark_entry_as_applied(entry, step)

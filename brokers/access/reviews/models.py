@@ -16,8 +16,6 @@ from brokers.registry.models import Broker
 
 
 class Decision(models.TextChoices):
-    """A reviewer's decision about a user's access to a vhost."""
-
     KEEP = "keep"
     NARROW = "narrow"
     REMOVE = "remove"
@@ -52,7 +50,6 @@ class Review(models.Model):
 
     @property
     def coverage(self) -> Coverage:
-        """How complete the usage data is for the review period."""
         return msgspec.convert(self.coverage_json, Coverage)
 
 
@@ -85,7 +82,6 @@ class Entry(models.Model):
 
     @cached_property
     def snapshot(self) -> AccessSnapshot:
-        """The user's permissions, their recorded usage and Warren's suggested change."""
         snapshot = msgspec.convert(self.snapshot_json, AccessSnapshot)
         suggestion = snapshot.suggestion
         if "polling" in suggestion.limits:
@@ -98,7 +94,6 @@ class Entry(models.Model):
 
     @property
     def is_access_change(self) -> bool:
-        """Whether the decision is to narrow or remove access."""
         return self.decision in {Decision.NARROW, Decision.REMOVE}
 
     @property

@@ -41,10 +41,7 @@ class ReviewError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ReviewData:
-    """Each user's permissions in each vhost, and how they were used.
-
-    `began_ms` is the time at which Warren started fetching this data.
-    """
+    """Each user's permissions and usage in each vhost. `began_ms` is when Warren started fetching them."""
 
     began_ms: int
     vhosts: frozenset[str]
@@ -53,10 +50,7 @@ class ReviewData:
 
 
 def fetch_permissions_and_usage(broker: Broker, vhost: str, since_ms: int, user: str = "") -> ReviewData:
-    """Fetch users' permissions and their usage since `since_ms`. Raises BrokerError and ReviewError.
-
-    An empty `vhost` selects all vhosts, and an empty `user` selects all users.
-    """
+    """Fetch usage since `since_ms`. An empty `vhost` or `user` selects all. Raises BrokerError and ReviewError."""
     now_ms, state = clock.now_ms(), fetch_access_state(broker)
     access = state.access
     rows = {key: row for key, row in access.rows.items() if vhost in {"", row.vhost} and user in {"", row.user}}

@@ -9,10 +9,7 @@ from brokers.access.suggestions.suggest import Suggestion
 
 
 class OperationUsage(msgspec.Struct, frozen=True):
-    """The queues or exchanges on which a user performed a given operation.
-
-    `count` is the number of these objects, and `names` lists only the first few.
-    """
+    """The objects on which a user performed one operation. `names` lists only the first few of `count`."""
 
     permission: str
     operation: str
@@ -44,10 +41,7 @@ class AccessSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class DataSourceCoverage(msgspec.Struct, frozen=True):
-    """The share of the review period for which one data source has usage records.
-
-    `first_ms` is the time of the first record, or None if there are no records.
-    """
+    """The share of the review period that one source covers. `first_ms` is its first record's time, if any."""
 
     first_ms: int | None
     share: float

@@ -38,7 +38,6 @@ _HOSTNAME: Final = re.compile("|".join(f"({form})(?![0-9A-Za-z])" for form, _ in
 def summarize_user_activity(
     usage: stored.Usage, refusals: Iterable[stored.Refusal], objects: VhostObjects
 ) -> ObservedActivity:
-    """Summarize a user's recorded activity in one vhost as the input for a permission suggestion."""
     events, blind_spots = usage.coverage[UsageSource.EVENTS], {spot.code for spot in usage.blind_spots}
     is_seen = usage.last_seen_ms is not None and usage.last_seen_ms >= usage.since_ms
     return ObservedActivity(
@@ -107,5 +106,4 @@ def _generalize(part: str) -> str:
 
 @lru_cache(maxsize=64)
 def _matches_any_name(pattern: str, names: frozenset[str]) -> bool:
-    """Return whether a pattern matches any of `names` in full."""
     return any(map(re.compile(pattern).fullmatch, names))

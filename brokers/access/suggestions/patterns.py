@@ -58,10 +58,7 @@ def matches_all_names_with_prefix(expression: str, prefix: str, engine: Engine) 
 
 
 def list_example_names(expression: str) -> frozenset[str]:
-    """Return names that a regex is likely to match, built from the literal text of each alternative.
-
-    For `^(orders|billing)-`, the result includes `orders-x` and `billing-x`.
-    """
+    """Return names that a regex is likely to match, such as `orders-x` and `billing-x` for `^(orders|billing)-`."""
     current, finished = [""], list[str]()
     outer_groups: list[tuple[list[str], list[str]]] = []
     for part in TOKEN.findall(expression):
@@ -81,7 +78,6 @@ def list_example_names(expression: str) -> frozenset[str]:
 
 
 def _iter_alternatives_without_end_anchor(tokens: list[str]) -> Iterable[str]:
-    """Yield the alternatives of a regular expression that have no end anchor."""
     for branch in _split_alternatives(tokens):
         group, anchor = (branch[:-1], ["$"]) if branch[-1:] == ["$"] else (branch, [])
         if group[:2] in (["^", "("], ["^", "(?:"]) and group[-1] == ")" and _has_balanced_parentheses(group[2:-1]):

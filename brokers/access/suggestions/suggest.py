@@ -76,10 +76,7 @@ def suggest_permissions(
     tags: Collection[str] = (),
     is_new: bool = False,
 ) -> Suggestion:
-    """Suggest whether to keep, narrow or remove a user's permissions, based on observed activity.
-
-    Recently granted permissions (`is_new`) are never suggested for removal.
-    """
+    """Suggest keeping, narrowing or removing permissions. Removal is never suggested for a new grant (`is_new`)."""
     evidence, objects = applications.activity.get(row.user), applications.objects
     if evidence is None:
         return Suggestion(limits=("own_user",))
@@ -162,7 +159,6 @@ def _find_reason_not_to_suggest(evidence: ObservedActivity, tags: Collection[str
 
 
 def _list_observation_warnings(evidence: ObservedActivity) -> tuple[str, ...]:
-    """Return warning codes if the observation period is too short or has gaps."""
     limits = {"short_period": evidence.listened_ms < UNUSED_AFTER_DAYS * DAY_MS, "gaps": evidence.has_gaps}
     return tuple(code for code, applies in limits.items() if applies)
 

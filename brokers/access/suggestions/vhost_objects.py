@@ -73,7 +73,6 @@ class VhostObjects:
 
     @cached_property
     def non_temporary_object_names(self) -> frozenset[str]:
-        """The names of all exchanges, and of the queues that are not temporary."""
         return (self.queues - self.temporary) | self.exchanges
 
     @cached_property
@@ -87,7 +86,6 @@ class VhostObjects:
 
     @cached_property
     def fixed_names(self) -> frozenset[str]:
-        """The names of all exchanges, and of the queues that don't delete themselves."""
         return (self.queues - self.self_deleting) | self.exchanges
 
     @cached_property
@@ -101,10 +99,7 @@ class VhostObjects:
 
 
 class _ListedObject(msgspec.Struct, frozen=True):
-    """A queue or exchange as listed by the management API.
-
-    Some fields are typed as `Any` because the API returns `[]` in place of an empty JSON object.
-    """
+    """A listed queue or exchange. Some fields are `Any`, because the API returns `[]` for an empty JSON object."""
 
     name: str = ""
     vhost: str = ""
@@ -145,10 +140,7 @@ class _ListedObject(msgspec.Struct, frozen=True):
 
 
 def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, VhostObjects]:
-    """Fetch the queues, exchanges and bindings of a vhost, or of all vhosts if `vhost` is empty.
-
-    The result is keyed by vhost name. Raises BrokerError if a request fails.
-    """
+    """Fetch the objects of one vhost, or of all if `vhost` is empty, keyed by vhost. Raises BrokerError."""
     api = get_management_api(broker)
     queues = _fetch_objects_by_vhost(api, "queues", vhost, _QUEUE_COLUMNS)
     exchanges = _fetch_objects_by_vhost(api, "exchanges", vhost, _EXCHANGE_COLUMNS)
@@ -209,10 +201,7 @@ def _find_names_in_argument(kind: str, objects: Iterable[_ListedObject], argumen
 
 
 def _fetch_last_node_start_ms(api: Management, overview: Overview, now_ms: int) -> int | None:
-    """Return the time since which the message counters of all nodes have been running, or None if unknown.
-
-    A restart resets a node's counters, so this is the start time of the most recently started node.
-    """
+    """Return since when all nodes have been counting messages, or None if unknown. A restart resets the counters."""
     uptimes = [node.uptime for node in api.list_nodes()]
     if overview.disable_stats or overview.rates_mode in {None, "none"} or not uptimes or None in uptimes:
         return None

@@ -9,8 +9,6 @@ from brokers.metrics.series.signals import definitions_fetched
 
 
 class UsageConfig(AppConfig):
-    """The Django app that records the activity of RabbitMQ users."""
-
     name = "brokers.access.usage"
     label = "usage"
 
@@ -19,10 +17,7 @@ class UsageConfig(AppConfig):
 
 
 def _record_user_activity_after_poll(broker: Any, definitions: Any, **_: Any) -> None:
-    """Record RabbitMQ user activity after a poll.
-
-    The polling module is imported here rather than at startup, so that processes that never poll don't load it.
-    """
+    """Import the polling module only now, so that processes that never poll don't load it."""
     from brokers.jobs.periodic.parts import run_part  # noqa: PLC0415 - it imports models
 
     record = importlib.import_module("brokers.access.usage.polling").record_user_activity_after_poll

@@ -23,8 +23,6 @@ _DESCRIPTIONS: Final = {"rmq-cli": "rabbitmqctl", "rmq-internal": "RabbitMQ"}
 
 
 class AuthoredChange(NamedTuple):
-    """A record of which RabbitMQ user created, changed or deleted an object."""
-
     subject: str
     deleted: bool
     author: str
@@ -63,14 +61,12 @@ class AuthorLookup:
                 self._events[subject, deleted].append((at_ms, author))
 
     def find_authors(self, subject: str, since_ms: int, until_ms: int, *, deleted: bool) -> set[str]:
-        """Return the users who changed an object between two times."""
         events = self._events.get((subject, deleted), ())
         exact = {author for at_ms, author in events if since_ms <= at_ms <= until_ms}
         return exact or {author for at_ms, author in events if since_ms - _SLACK_MS <= at_ms <= until_ms + _SLACK_MS}
 
 
 def describe_authors(authors: Iterable[str]) -> str:
-    """Return the authors as a comma-separated list, or "" if there are none."""
     names = sorted(_DESCRIPTIONS.get(author, author) for author in authors)
     more = f" and {len(names) - _LISTED:,} more" if len(names) > _LISTED else ""
     return ", ".join(names[:_LISTED]) + more

@@ -94,10 +94,7 @@ class ChannelTracker:
             del channels[next(iter(channels))]
 
     def record_channel_closed(self, pid: Pid, at_ms: int) -> None:
-        """Mark a channel as closed.
-
-        The channel stays tracked until its message counters have been read one last time, or the broker discards them.
-        """
+        """The channel stays tracked until its counters have been read one last time, or the broker discards them."""
         if (channel := self._get_node(pid).channels.pop(pid.number, None)) is not None:
             channel.closed_ms = at_ms
             self._closed[pid.node][pid.number] = channel

@@ -53,10 +53,7 @@ class SourceCoverage:
 
 
 def mark_data_source_running(broker_id: int, source: UsageSource, at_ms: int, *, continuous: bool = False) -> None:
-    """Record that a source of usage data, such as the event listener, is working.
-
-    Set `continuous` if no data was lost since the previous call.
-    """
+    """Set `continuous` if no data was lost since the previous call."""
     last = _get_last_period(broker_id, source)
     if last is not None and not last.end_reason and (continuous or at_ms - last.to_ms <= GRACE_MS[source]):
         CoveredPeriod.objects.filter(pk=last.pk, to_ms__lt=at_ms).update(to_ms=at_ms)
@@ -91,7 +88,6 @@ def delete_coverage_before(broker_id: int, cutoff_ms: int) -> None:
 
 
 def read_coverage(broker_id: int, since_ms: int, until_ms: int) -> dict[UsageSource, SourceCoverage]:
-    """Return how much of a period each source of usage data observed."""
     rows = CoveredPeriod.objects.filter(broker_id=broker_id, from_ms__lte=until_ms)
     periods = list(rows.filter(to_ms__gte=since_ms - max(GRACE_MS.values())).order_by("from_ms", "pk"))
     return {

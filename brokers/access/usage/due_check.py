@@ -17,10 +17,9 @@ ENABLED_LISTENERS: Final = build_due_query(UsageState, "listening")
 
 
 def find_listeners_to_start(now_ms: int) -> QuerySet[UsageState]:
-    """Return the event listeners that are enabled but not running, and whose retry time has come.
+    """Return the enabled listeners that aren't running, and whose retry time has come.
 
-    A listener whose retry time is implausibly far ahead is also returned, because the system clock must have been set
-    back.
+    A retry time that is implausibly far ahead counts too, because the system clock must have been set back.
     """
     retry = Q(retry_ms__lte=now_ms) | Q(retry_ms__gt=now_ms + 2 * RETRY_MS)
     return UsageState.objects.filter(

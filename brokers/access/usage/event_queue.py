@@ -40,10 +40,7 @@ def build_plugin_error(api: Management, detail: str) -> ResponseError:
 
 
 def has_exchange(api: Management, vhost: str, name: str) -> bool:
-    """Return whether an exchange exists, according to the management API.
-
-    A passive AMQP declaration is avoided, because it writes an error to the broker's log if the exchange is missing.
-    """
+    """Query the management API. A passive AMQP declare of a missing exchange would log an error on the broker."""
     try:
         api.fetch_exchange(vhost, name)
     except NotFoundError:

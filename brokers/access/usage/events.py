@@ -48,10 +48,7 @@ _LOG_LENGTH: Final = 4096
 
 
 class Pid(NamedTuple):
-    """An Erlang process ID.
-
-    `number` is the part that appears in Prometheus labels. `creation` changes each time the node restarts.
-    """
+    """An Erlang process ID. `number` appears in Prometheus labels. `creation` changes when the node restarts."""
 
     node: str
     creation: str
@@ -59,10 +56,7 @@ class Pid(NamedTuple):
 
 
 class LoggedRefusal(NamedTuple):
-    """An access-refused error from the broker's log.
-
-    `kind` is "queue", "exchange", "topic" or "vhost". `operation` is the AMQP method, if the log names one.
-    """
+    """`kind` is "queue", "exchange", "topic" or "vhost". `operation` is the AMQP method, if the log names one."""
 
     user: str
     vhost: str
@@ -122,10 +116,7 @@ def parse_pid(text: str) -> Pid | None:
 
 
 def parse_host(text: str) -> str:
-    """Convert an IPv4 or IPv6 address from Erlang syntax, such as `{10,0,0,1}`, to standard notation.
-
-    A hostname is returned unchanged.
-    """
+    """Convert an IP address from Erlang syntax, such as `{10,0,0,1}`. A hostname is returned unchanged."""
     if not re.fullmatch(r"\{\d{1,5}(,\d{1,5})*\}", text):
         return "" if text == "unknown" else text
     numbers = [int(number) for number in text[1:-1].split(",")]
@@ -147,7 +138,6 @@ def normalize_protocol(protocol: object) -> str:
 
 
 def parse_access_refused_log_message(body: bytes) -> LoggedRefusal | None:
-    """Return the permission refusal that a log message reports, if any."""
     if b"refused for user" not in body:
         return None
     text = body[:_LOG_LENGTH].decode(errors="replace")
@@ -161,7 +151,6 @@ def parse_access_refused_log_message(body: bytes) -> LoggedRefusal | None:
 
 
 def parse_consumer_timeout(body: bytes) -> LoggedTimeout | None:
-    """Return the consumer timeout that a log message reports, if any."""
     if b"timed out" not in body:
         return None
     for pattern in _TIMEOUTS:
@@ -172,10 +161,7 @@ def parse_consumer_timeout(body: bytes) -> LoggedTimeout | None:
 
 
 def parse_failed_http_sign_in(body: bytes) -> str | None:
-    """Return the username if a log message reports a failed sign-in to the management API, or else None.
-
-    The log is the only source for these failures, because RabbitMQ sends no event for them.
-    """
+    """Return the username, or None. RabbitMQ only logs these failures, and sends no event for them."""
     match = _HTTP_LOGIN.search(body[:_LOG_LENGTH].decode(errors="replace"))
     return match["user"] if match else None
 

@@ -67,10 +67,7 @@ class BlindSpot:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A record of the broker denying a RabbitMQ user access to a queue, exchange, topic or vhost.
-
-    For a topic, `name` is the name of the topic exchange.
-    """
+    """A denied access to a queue, exchange, topic or vhost. For a topic, `name` is the topic exchange."""
 
     user: str
     vhost: str
@@ -100,19 +97,14 @@ class Usage:
     blind_spots: tuple[BlindSpot, ...]
 
     def get_operations_requiring_permission(self, permission: str) -> tuple[RecordedOperation, ...]:
-        """Return the recorded operations that require the given permission."""
         return tuple(use for use in self.uses if use.permission == permission)
 
     def get_monitoring_limitations(self, permission: str) -> tuple[BlindSpot, ...]:
-        """Return the reasons why Warren may have missed operations that need this permission.
-
-        Interruptions in recording are reported separately, in `coverage`.
-        """
+        """Return why uses of this permission may have been missed. Interruptions are in `coverage` instead."""
         return tuple(spot for spot in self.blind_spots if spot.permission == permission)
 
 
 def read_user_activity(broker: Broker, user: str, vhost: str, since_ms: int) -> Usage:
-    """Return a user's activity in a vhost from `since_ms` until now."""
     return read_activity_per_user_and_vhost(broker, [(user, vhost)], since_ms)[user, vhost]
 
 
@@ -136,10 +128,7 @@ def read_activity_per_user_and_vhost(
 
 
 def read_refused_operations(broker: Broker, since_ms: int = 0) -> list[Refusal]:
-    """Return the operations that the broker has refused since `since_ms`, newest first.
-
-    These are recorded only if the broker's log exchange is enabled.
-    """
+    """Return the refusals, newest first. They are recorded only if the broker's log exchange is enabled."""
     rows = Observation.objects.filter(broker=broker, operation=UsageOperation.REFUSED, last_ms__gte=since_ms)
     fields = ("user", "vhost", "detail", "kind", "name", "first_ms", "last_ms", "count")
     return [Refusal(*values) for values in rows.order_by("-last_ms").values_list(*fields)]

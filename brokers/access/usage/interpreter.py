@@ -118,14 +118,10 @@ class EventInterpreter:
             self.channels.record_channel_closed(pid, at_ms)
 
     def on_consumer_event(self, _: str, event: Event, at_ms: int) -> None:
-        """Record that a user consumed from a queue.
-
-        This handles both consumer-created and consumer-deleted events, in case Warren missed the creation.
-        """
+        """A deleted consumer counts too, in case Warren missed its creation."""
         self._record_operation(event, UsageOperation.CONSUME, "queue", get_text_field(event, "queue"), at_ms)
 
     def on_sign_in_failed(self, _: str, event: Event, at_ms: int) -> None:
-        """Record a failed sign-in."""
         if user := get_text_field(event, "name"):
             key = ActivityKey(
                 user, "", UsageOperation.FAILED_SIGN_IN, name=events.normalize_protocol(event.get("protocol"))
@@ -133,7 +129,6 @@ class EventInterpreter:
             self.batch.add(key, at_ms, count=1, host=events.parse_host(get_text_field(event, "peer_host")))
 
     def on_object_event(self, routing_key: str, event: Event, at_ms: int) -> None:
-        """Record that a queue or exchange was declared or deleted."""
         kind, name = routing_key.partition(".")[0], get_text_field(event, "name")
         if kind == "exchange" and (not name or name.startswith("amq.")):
             return  # These exchanges are created and deleted with their vhost.
@@ -152,7 +147,6 @@ class EventInterpreter:
             self._record_author(routing_key, event, at_ms, kind, vhost, name)
 
     def on_binding_event(self, routing_key: str, event: Event, at_ms: int) -> None:
-        """Record that a user created or deleted a binding."""
         source, vhost = get_text_field(event, "source_name"), get_text_field(event, "vhost")
         if not source:
             return  # Every queue is bound to the default exchange implicitly.

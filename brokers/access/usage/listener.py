@@ -25,8 +25,6 @@ logger = logging.getLogger(__name__)
 
 
 class ListenerThreads:
-    """The listener threads of this process."""
-
     def __init__(self) -> None:
         self._stop = threading.Event()
         self._threads: list[threading.Thread] = []
@@ -85,10 +83,7 @@ def run_listener(broker_id: int, lease: Lease, stop: threading.Event) -> None:
 
 
 def declare_listener_queue(broker: Broker, vhost: str, queue: str) -> None:
-    """Declare the event listener's queue, as a check that listening will work.
-
-    Raises BrokerError if the event exchange plugin is disabled or a permission is missing.
-    """
+    """Check that listening will work. Raises BrokerError if the event exchange plugin or a permission is missing."""
     with _connect(broker, vhost) as connection:
         try:
             event_queue.declare_event_queue(connection.channel(), queue.encode())

@@ -29,10 +29,7 @@ _LARGE_EVERY_MS: Final = 600_000
 
 
 def record_user_activity_after_poll(broker: Broker, definitions: BrokerDefinitions) -> None:
-    """Record which users are connected and consuming, after a broker's definitions have been fetched.
-
-    The connection list is fetched from the broker in one extra request.
-    """
+    """Record which users are connected and consuming. This takes one extra request, for the connection list."""
     if definitions.overview is None:
         return
     state, _ = UsageState.objects.get_or_create(broker=broker)

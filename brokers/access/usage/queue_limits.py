@@ -10,9 +10,5 @@ EXPIRES_MS: Final = 10 * 60_000
 
 
 def build_queue_arguments() -> dict[str, str | int]:
-    """Return the arguments for declaring the event listener's queue.
-
-    The overflow mode is explicitly set to `drop-head`. Otherwise, a policy could make the queue reject new events when
-    it is full.
-    """
+    """Without an explicit `drop-head`, a policy could make the queue reject new events when it is full."""
     return {"x-queue-type": "classic", "x-max-length": MAX_LENGTH, "x-overflow": "drop-head", "x-expires": EXPIRES_MS}

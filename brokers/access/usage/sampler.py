@@ -27,9 +27,7 @@ class ChannelSampler:
     """Reads a broker's per-channel message counters every 15 seconds.
 
     It also reads them right after a channel closes, because RabbitMQ soon discards the counters of a closed channel.
-
-    The `error` attribute reports how the last read went: an error message, "" for success, or None if there has been no
-    read yet.
+    `error` is the last read's error message, "" after a success, or None before the first read.
     """
 
     def __init__(self, broker: Broker, channels: ChannelTracker) -> None:

@@ -176,10 +176,7 @@ class ListenerSession:
             self._record_interruption("Another client was consuming from the listener's queue.")
 
     def _check_settings_and_event_plugin(self) -> bool:
-        """Return True if the listener can keep running, or False if its settings have changed since it started.
-
-        Raises BrokerError if the broker has stopped publishing events.
-        """
+        """Return False if the settings have changed. Raises BrokerError if the broker stopped publishing events."""
         now, state = clock.now_ms(), self._state
         unchanged = UsageState.objects.filter(
             pk=state.pk,
@@ -205,10 +202,7 @@ class ListenerSession:
         return True
 
     def _bind_log_exchange(self) -> None:
-        """Bind the listener's queue to the log exchange.
-
-        A separate channel is used, because a failed binding would close the channel that consumes events.
-        """
+        """Use a separate channel, because a failed binding would close the channel that consumes events."""
         if not event_queue.has_exchange(get_management_api(self._broker), self._state.vhost, event_queue.LOG_EXCHANGE):
             self._log_error = (
                 f"The exchange {event_queue.LOG_EXCHANGE} was not found in vhost {quote_name(self._state.vhost)}."

@@ -12,7 +12,6 @@ DISABLED: Final = "The listener was disabled."
 
 
 def get_or_create_queue_name(broker: Broker) -> str:
-    """Return the name of the listener's queue, generating it on first use."""
     UsageState.objects.get_or_create(broker=broker)
     UsageState.objects.filter(broker=broker, queue="").update(queue=f"warren.usage.{secrets.token_hex(4)}")
     return UsageState.objects.values_list("queue", flat=True).get(broker=broker)
@@ -25,11 +24,7 @@ def enable_listener(broker: Broker, vhost: str = "/") -> None:
 
 
 def disable_listener(broker: Broker) -> None:
-    """Disable a broker's event listener. The data that it has recorded is kept.
-
-    If the listener is running, it stops and deletes its RabbitMQ queue. If it isn't running, the queue expires on its
-    own.
-    """
+    """Keep the recorded data. A running listener stops and deletes its queue. Otherwise, the queue expires."""
     UsageState.objects.filter(broker=broker).update(listening=False, errors={})
     for source in LISTENER_SOURCES:
         coverage.mark_data_source_stopped(broker.pk, source, DISABLED)

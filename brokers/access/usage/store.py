@@ -31,10 +31,7 @@ _CHUNK: Final = 500
 
 
 class ActivityKey(NamedTuple):
-    """Identifies one row of user activity: the user, vhost, operation, object and client.
-
-    An object with an auto-generated name is identified by `pattern` instead of `name`.
-    """
+    """Identifies one row of user activity. An object with a generated name has a `pattern` instead of a `name`."""
 
     user: str
     vhost: str
@@ -48,8 +45,6 @@ class ActivityKey(NamedTuple):
 
 @dataclass(slots=True)
 class ActivityStats:
-    """The statistics for one row of user activity, such as its count and when it was last seen."""
-
     name: str
     first_ms: int
     last_ms: int
@@ -67,10 +62,7 @@ class ActivityBatch:
         self.is_temporary: dict[tuple[str, str], bool] = {}
 
     def add(self, key: ActivityKey, at_ms: int, *, count: int = 0, host: str = "", rate: float = 0) -> None:
-        """Record one operation by a user.
-
-        Names that never repeat share one row. Other temporary queues may join their family when the batch is saved.
-        """
+        """Names that never repeat share one row. Other temporary queues may join their family on saving."""
         name = replace_nul_characters(key.name)
         pattern = build_regex_for_generated_name(name) if key.kind in {"queue", "exchange"} else ""
         if key.kind == "queue" and self.is_temporary.get((key.vhost, key.name)) and is_instance_name(name):
@@ -132,7 +124,6 @@ def _update_existing_rows(broker_id: int, rows: dict[ActivityKey, ActivityStats]
 def _merge_rows_into_families(
     broker_id: int, new: dict[ActivityKey, ActivityStats], is_temporary: Mapping[tuple[str, str], bool]
 ) -> dict[ActivityKey, ActivityStats]:
-    """Return the new rows, with temporary queues merged into their families."""
     candidates: dict[tuple[str, str], dict[ActivityKey, str]] = defaultdict(dict)
     for key, seen in new.items():
         if (

@@ -28,7 +28,6 @@ def _get_listeners() -> ListenerThreads:
 
 
 def start_listeners() -> int:
-    """Start the enabled event listeners that aren't running in any process."""
     return _get_listeners().start_due_listeners()
 
 

@@ -72,11 +72,7 @@ def add_upper_and_lower_case(members: Iterable[int]) -> Bytes:
 
 
 def format_character_class(members: Bytes) -> bytes:
-    """Return a regex character class that matches exactly the given bytes.
-
-    The class uses hex escapes, so that PCRE 8 and PCRE2 interpret it identically. If the set is empty, return a pattern
-    that never matches.
-    """
+    """Match exactly these bytes, or nothing if there are none. PCRE 8 and PCRE2 read hex escapes identically."""
     if not members:
         return b"(?!)"
     parts, ordered = [], sorted(members)

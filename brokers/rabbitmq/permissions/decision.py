@@ -31,11 +31,7 @@ _REPLY_TO: Final = "amq.rabbitmq.reply-to"
 
 @dataclass(frozen=True, slots=True)
 class AccessDecision:
-    """The result of checking whether a RabbitMQ user may perform an operation.
-
-    `allowed` is None if Warren can't predict the broker's decision. `why` lists the reasons, ending with the one that
-    decided the result.
-    """
+    """`allowed` is None if Warren can't predict the broker's decision. `why` ends with the deciding reason."""
 
     allowed: bool | None
     why: tuple[str, ...]
@@ -43,10 +39,7 @@ class AccessDecision:
 
 @dataclass(frozen=True, slots=True)
 class PermissionCheck:
-    """The permission that an operation requires on one queue or exchange.
-
-    If `permissions` has several entries, the user needs only one of them.
-    """
+    """An operation requires any one of `permissions` on this queue or exchange."""
 
     permissions: tuple[str, ...]
     kind: str
@@ -58,7 +51,6 @@ class _DeniedError(Exception):
 
 
 def decide_access(access: AccessIndex, question: Question) -> AccessDecision:
-    """Decide whether the broker would allow the operation in `question`."""
     if question.vhost not in access.vhosts:
         return AccessDecision(False, (f"There is no vhost {question.vhost!r}.",))
     if question.user not in access.users:
@@ -198,11 +190,7 @@ def _evaluate_permission_check(access: AccessIndex, row: PermissionRow, check: P
 
 
 def _evaluate_topic_permissions(access: AccessIndex, question: Question) -> Sequence[AccessDecision]:
-    """Check an operation's routing keys against the user's topic permissions.
-
-    Return no decisions if the exchange isn't a topic exchange or the user has no topic permissions for it, because all
-    routing keys are then allowed.
-    """
+    """Check each routing key. Without a topic exchange or topic permissions for it, there is nothing to check."""
     permission, exchange, keys = _get_required_topic_permission(access, question)
     target = access.get_exchange(question.vhost, exchange)
     if not permission or (target.type if target else question.type) != "topic":

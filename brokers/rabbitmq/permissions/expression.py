@@ -46,10 +46,7 @@ class Match:
 
 
 def get_regex_engine(rabbitmq: str, erlang: str) -> Engine:
-    """Return the regex engine for these RabbitMQ and Erlang versions.
-
-    If a version is unknown, the latest version is assumed.
-    """
+    """An unknown version counts as the latest."""
     version = parse_version_or_newest(rabbitmq)
     bounded = version >= (4, 3, 2) or (4, 2, 8) <= version < (4, 3)
     return Engine(old=parse_version_or_newest(erlang) < (28,), bounded=bounded)

@@ -324,10 +324,7 @@ def format_name_list(names: Sequence[str]) -> str:
 
 
 def quote_regex_for_display(expression: str) -> str:
-    """Quote a regex for display, escaping control characters.
-
-    Unlike `repr`, this doesn't double backslashes, so the user can copy the regex as shown.
-    """
+    """Escape control characters. Unlike `repr`, don't double backslashes, so that the user can copy the regex."""
     text = repr(expression).replace("\\\\", "\\")
     # Pages unescape a text in single quotes, which would hide a doubled backslash or an invisible character.
     is_ambiguous = "\\\\" in expression or not expression.isprintable()

@@ -46,10 +46,7 @@ def is_simple_regex(expression: str) -> bool:
 
 @lru_cache(maxsize=20_000)
 def _compile_multiline_pattern(expression: str) -> re.Pattern[bytes] | None:
-    """Compile a permission regex to search many newline-separated names at once.
-
-    Return None if the regex is too complex to be used this way.
-    """
+    """Compile a regex to search many newline-separated names at once, or return None if it is too complex."""
     if not is_simple_regex(expression) or expression.count("(") > _MOST_GROUPS:
         return None
     try:

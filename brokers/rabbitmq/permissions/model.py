@@ -24,14 +24,11 @@ class User(msgspec.Struct, frozen=True):
 
     @property
     def tag_list(self) -> TagList:
-        """The tags as a tuple of strings."""
         parts = self.tags.split(",") if isinstance(self.tags, str) else self.tags or ()
         return tuple(str(tag).strip() for tag in parts if str(tag).strip())
 
 
 class PermissionRow(msgspec.Struct, frozen=True):
-    """A user's configure, write and read expressions in one vhost."""
-
     user: str
     vhost: str
     configure: str
@@ -40,8 +37,6 @@ class PermissionRow(msgspec.Struct, frozen=True):
 
 
 class TopicRow(msgspec.Struct, frozen=True):
-    """A user's topic permissions for one exchange."""
-
     user: str
     vhost: str
     exchange: str
@@ -130,7 +125,6 @@ class AccessIndex:
 
 
 def build_access_index(definitions: Definitions, rabbitmq: str = "", erlang: str = "") -> AccessIndex:
-    """Build an AccessIndex from a broker's definitions and its RabbitMQ and Erlang versions."""
     rabbitmq = rabbitmq or definitions.rabbitmq_version
     topics: dict[tuple[str, str], tuple[TopicRow, ...]] = {}
     for row in definitions.topic_permissions:

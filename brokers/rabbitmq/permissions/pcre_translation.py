@@ -56,7 +56,6 @@ def translate_to_pcre2(expression: bytes, *, old: bool) -> bytes:
 
 
 def _build_word_boundary() -> bytes:
-    """Return an expression that matches a Latin-1 word boundary."""
     word = format_character_class(WORD)
     return b"(?:(?<=%b)(?!%b)|(?<!%b)(?=%b))" % (word, word, word, word)
 
@@ -113,7 +112,6 @@ class _Rewriter:
         self.at += count
 
     def _is_nested_in_lookbehind(self) -> bool:
-        """Return whether the current position is in a group that is nested inside a lookbehind."""
         return bool(self.groups) and self.groups[-1][2]
 
     def _rewrite_brace(self) -> None:
@@ -186,10 +184,7 @@ class _Rewriter:
             self._raise_if_quantifier_follows()
 
     def _raise_if_quantifier_follows(self) -> None:
-        """Raise BadExpressionError if the next token in the regex is a quantifier, such as `*`.
-
-        This is called after control verbs and word boundaries, which PCRE 8 doesn't allow to be repeated.
-        """
+        """Raise BadExpressionError if a quantifier follows. PCRE 8 can't repeat control verbs or word boundaries."""
         if self.text[self.at : self.at + 1] in {b"*", b"+", b"?"} or _QUANTIFIER.match(self.text, self.at):
             raise BadExpressionError
 
@@ -309,10 +304,7 @@ class _Rewriter:
             self.at = quotes.end()
 
     def _parse_class_item(self, byte: int) -> list[Bytes | int | None]:
-        """Parse the next element of a regex character class, and return a list of items.
-
-        Each item is an int for a single byte, a set for a class such as `[:digit:]`, or None for an unescaped hyphen.
-        """
+        """Each item is an int for a byte, a set for a class such as `[:digit:]`, or None for an unescaped hyphen."""
         text = self.text
         if byte == 0x2D:
             self.at += 1

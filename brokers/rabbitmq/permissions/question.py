@@ -28,10 +28,7 @@ OF_DECLARATIONS: Final = frozenset({"x-dead-letter-exchange", "alternate-exchang
 
 
 class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A request to check whether `user` may perform `operation` in `vhost`.
-
-    The other fields are the operation's arguments.
-    """
+    """Whether `user` may perform `operation` in `vhost`. The other fields are the operation's arguments."""
 
     user: str
     vhost: str

@@ -26,10 +26,7 @@ def summarize_plan_for_audit_log(plan: Plan) -> dict[str, Any]:
 
 
 def audit_applied_steps(entry_id: int, plan: Plan) -> None:
-    """Add the changes that `plan` has applied so far to an audit log entry.
-
-    They replace any changes already in the entry, so calling this again after a job resumes creates no duplicates.
-    """
+    """Replace an audit entry's changes with the steps applied so far, so that a resumed job adds no duplicates."""
     entry = AuditEntry.objects.get(pk=entry_id)
     steps = plan.steps.filter(outcome=StepOutcome.DONE, at_ms__gte=int(entry.at.timestamp() * 1000)).order_by("number")
     with transaction.atomic():

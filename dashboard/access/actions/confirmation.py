@@ -87,10 +87,7 @@ def preview_plan(plan: Plan, closing: Sequence[AffectedConnection] = (), *, pati
 
 
 def refuse_if_message_loss_exceeds_limit(broker: Broker, allowance: Allowance, key: Key) -> None:
-    """Just before a user or vhost is deleted, check that no more messages would be lost than were confirmed.
-
-    Raises PlanError if the current count is too high.
-    """
+    """Call this just before deleting a user or vhost. Raises PlanError if more would be lost than was confirmed."""
     if allowance.unlimited:
         return
     try:
@@ -101,10 +98,7 @@ def refuse_if_message_loss_exceeds_limit(broker: Broker, allowance: Allowance, k
 
 
 def run(running: RunningJob) -> None:
-    """Run a job that applies the remaining changes to a broker's users and permissions.
-
-    The job stops if it would delete more messages than were confirmed.
-    """
+    """Run the job that applies a plan's remaining steps. It stops before deleting more messages than confirmed."""
     plan = Plan.objects.select_related("broker").get(pk=running.params["plan"])
     allowance = Allowance.from_json(running.params["allowance"])
     saved_spare = allowance.spare

@@ -61,20 +61,14 @@ def close_within_allowance(
 
 
 def fetch_connections_left_by_plan(actor: Actor, plan: Plan) -> list[AffectedConnection]:
-    """Return the connections that stayed open after a plan, and still are.
-
-    Raises RefusedError (403) and ActionRefusedError.
-    """
+    """Return the connections that are still open. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.OPERATOR, plan.broker)
     with failures.convert_broker_errors(actor.rights, plan.broker):
         return fetch_connections_left_open(plan)
 
 
 def fetch_revoked_connections(actor: Actor, broker: Broker, user: str, vhost: str) -> list[AffectedConnection]:
-    """Return a user's connections to a vhost that its current permissions would refuse.
-
-    Raises RefusedError (403) and ActionRefusedError.
-    """
+    """Return the connections that would now be refused. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.OPERATOR, broker, vhost)
     with failures.convert_broker_errors(actor.rights, broker):
         live = fetch_live_access(broker, get_cached_permission_index(broker).value.access)

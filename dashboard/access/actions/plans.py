@@ -40,20 +40,14 @@ AT_ONCE: Final = 25
 
 @dataclass
 class AppliedPlan:
-    """The result of applying changes to a broker's users and permissions. A job may still be applying some.
-
-    `passwords` holds any generated passwords. They are not stored anywhere, so the caller must show them immediately.
-    """
+    """A job may still be applying the plan. `passwords` aren't stored anywhere, so the caller must show them now."""
 
     plan: Plan
     passwords: dict[str, str] = field(default_factory=dict, repr=False)
 
 
 class _StoppedError(Exception):
-    """Raised when applying permission changes stops partway, so that the audit log records a failure.
-
-    `apply_plan` catches this error and returns the partial result.
-    """
+    """Makes the audit log record a failure if a plan stops partway. `apply_plan` returns the partial result."""
 
     def __init__(self, detail: str) -> None:
         super().__init__(detail)
@@ -61,11 +55,7 @@ class _StoppedError(Exception):
 
 
 def plan_edits(actor: Actor, broker: Broker, edits: tuple[Edit, ...]) -> Plan:
-    """Plan the steps for the given edits to users, vhosts and permissions, without changing the broker.
-
-    Raises RefusedError (403) if the user isn't an administrator, EditError if an edit is invalid, and
-    ActionRefusedError if the broker doesn't respond.
-    """
+    """Plan without changing the broker. Raises RefusedError (403), EditError and ActionRefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR, broker)
     with convert_broker_and_plan_errors():
         return create_access_plan(broker, edits, actor.who)
@@ -160,11 +150,7 @@ def apply_plan(
 
 
 def create_undo_plan(actor: Actor, plan: Plan, only: Key | None = None) -> Plan:
-    """Create a plan that reverts the changes made by `plan`.
-
-    Pass `only` to revert just the change to one user, vhost or permission. Raises RefusedError (403) and
-    ActionRefusedError.
-    """
+    """With `only`, revert just one user, vhost or permission. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
     with convert_broker_and_plan_errors():
         return plan_undo(plan, actor.who, only)
@@ -172,7 +158,6 @@ def create_undo_plan(actor: Actor, plan: Plan, only: Key | None = None) -> Plan:
 
 @contextmanager
 def convert_broker_and_plan_errors() -> Iterator[None]:
-    """Re-raise BrokerError and PlanError as ActionRefusedError."""
     try:
         yield
     except BrokerError as error:

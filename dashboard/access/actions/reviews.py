@@ -42,10 +42,7 @@ class ReviewRefusedError(ActionRefusedError):
 
 
 def read_permission_suggestions(rights: Rights, broker: Broker, vhost: str, user: str, days: int) -> ReviewData:
-    """Return suggested permission changes for one user, or for all users of a vhost.
-
-    Raises RefusedError and ReviewRefusedError.
-    """
+    """Without a `user`, cover all users of the vhost. Raises RefusedError and ReviewRefusedError."""
     require_role(rights, Role.OPERATOR, broker, vhost)
     with _convert_review_errors(rights, broker):
         return fetch_permissions_and_usage(broker, vhost, clock.now_ms() - days * DAY_MS, user)
@@ -70,7 +67,6 @@ def start_review(actor: Actor, broker: Broker, new: NewReview) -> Review:
 
 
 def record_decision_for_entry(actor: Actor, review: Review, entry: Entry, verdict: DecisionInput) -> Entry:
-    """Record a reviewer's decision to keep, narrow or remove one user's access to a vhost."""
     intent = {"review": review.pk, "decision": verdict.decision.value, "comment": verdict.comment}
     with (
         act(
@@ -93,11 +89,7 @@ def record_decision_for_entry(actor: Actor, review: Review, entry: Entry, verdic
 def record_decisions_for_remaining_entries(
     actor: Actor, review: Review, comment: str, *, use_suggestions: bool, seen: str, include_tentative: bool = False
 ) -> int:
-    """Decide all the undecided entries of an access review at once, and return how many there were.
-
-    If `use_suggestions` is true, each decision follows Warren's suggestion. Otherwise, each decision is to keep the
-    user's current permissions.
-    """
+    """Return the number of entries. Without `use_suggestions`, each user keeps its current permissions."""
     intent = {"decision": "suggested" if use_suggestions else "keep", "comment": comment}
     if include_tentative:
         intent["scope"] = "including suggestions with little evidence"
@@ -116,7 +108,6 @@ def refresh_review(actor: Actor, review: Review) -> int:
 
 
 def create_plan_from_decisions(actor: Actor, review: Review) -> Plan:
-    """Turn an access review's unapplied decisions into a plan of permission changes."""
     require_role(actor.rights, Role.ADMINISTRATOR, review.broker)
     with _convert_review_errors(actor.rights, review.broker):
         return trials.create_plan_and_continue_trial(review, actor.who)
@@ -143,7 +134,6 @@ def close_review(actor: Actor, review: Review) -> None:
 
 
 def delete_review(actor: Actor, review: Review) -> None:
-    """Delete an access review that hasn't been closed."""
     with _audit_review_action(actor, review, "access.review_delete", Role.ADMINISTRATOR):
         lifecycle.delete_review(review)
 

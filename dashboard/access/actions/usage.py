@@ -11,10 +11,7 @@ from dashboard.accounts.rights import Role
 
 
 def enable_event_listener(actor: Actor, broker: Broker, vhost: str) -> None:
-    """Start recording permission usage from a broker's events.
-
-    Raises ActionRefusedError if the vhost name is invalid, polling is paused, or the listener's queue can't be set up.
-    """
+    """Raises ActionRefusedError if the vhost name is invalid, polling is paused, or the queue can't be set up."""
     with act(actor, "usage.enable", needs=Role.ADMINISTRATOR, broker=broker, intent={"vhost": vhost}) as done:
         if not vhost.isprintable() or not 0 < len(vhost.encode()) <= 255:
             raise ActionRefusedError("A vhost name must be 1 to 255 bytes of printable characters.")

@@ -21,11 +21,7 @@ _OPERATIONS: Final = [
 
 
 class AccessCheckForm(Form):
-    """The form for checking what a RabbitMQ user may do on one broker.
-
-    This class only renders the fields. The submitted values are validated by code that is shared with the API. Fields
-    that don't apply to the selected operation are hidden by access.css.
-    """
+    """Only renders the fields: validation is shared with the API. access.css hides the fields that don't apply."""
 
     user = Name("User", example="Any user")
     operation = Choice("Operation", choices=_OPERATIONS)
@@ -57,10 +53,7 @@ class AccessCheckForm(Form):
 
 
 class AllBrokersCheckForm(Form):
-    """The form for checking what a RabbitMQ user may do on all brokers.
-
-    This class only renders the fields, and doesn't validate the submitted values.
-    """
+    """Only renders the fields, and doesn't validate the submitted values."""
 
     user = Name("User", example="Any user")
     operation = Choice(
@@ -72,8 +65,6 @@ class AllBrokersCheckForm(Form):
 
 
 class AcceptRiskForm(Form):
-    """The form for accepting the risk of a security finding. It asks for a reason and a duration."""
-
     reason = Text("Reason", required=True, max_length=2000, attrs=PROSE, error_messages={"required": "Enter a reason."})
     days = Choice(
         hint="The silence ends early if the permission changes. Access reviews list it as an accepted risk.",

@@ -142,15 +142,12 @@ class AccessEditForm(Form):
 
     @property
     def fields_by_section(self) -> dict[str, list[forms.BoundField]]:
-        """The bound fields, grouped by page section."""
         groups = {"key": self.keys, "value": self.value_names, "more": (*_MANY_VHOSTS, "only")}
         return {group: [self[name] for name in names if name in self.fields] for group, names in groups.items()}
 
     @property
     def is_vhost_section_expanded(self) -> bool:
-        """Whether to expand the section for selecting several vhosts, because one of its fields has a value or an
-        error.
-        """
+        """Whether a field for selecting several vhosts has a value or an error."""
         return any(field.value() or field.errors for field in self.fields_by_section["more"])
 
     def clean(self) -> None:

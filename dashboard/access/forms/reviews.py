@@ -18,8 +18,6 @@ DEFAULT_DAYS = 90
 
 
 class StartReviewForm(Form):
-    """The form for the scope, period and lead reviewer of a new review."""
-
     name = Text("Name", required=True, max_length=120, attrs=PROSE, error_messages={"required": "Enter a name."})
     vhost = OpenChoice("Vhost")
     days = Choice("Usage period", required=True, choices=[(days, f"Last {days} days") for days in (30, 90, 180, 365)])
@@ -34,7 +32,6 @@ class StartReviewForm(Form):
         self.fields["vhost"] = OpenChoice("Vhost", choices=choices)
 
     def clean_due(self) -> dt.date | None:
-        """Reject a date in the past."""
         due: dt.date | None = self.cleaned_data["due"]
         if due and due < timezone.localdate():
             raise forms.ValidationError("Enter today’s date or a later one.")
@@ -42,15 +39,11 @@ class StartReviewForm(Form):
 
     @property
     def entered_review_settings(self) -> NewReview:
-        """The settings that were entered for the new review."""
         return NewReview(**{**self.cleaned_data, "days": int(self.cleaned_data["days"])})
 
 
 class DecisionForm(Form):
-    """The form for recording a decision in an access review.
-
-    It asks for a comment. If the decision is to reduce a user's access, it also asks for the new permission patterns.
-    """
+    """A review decision, with a comment. A decision to narrow access also has the new patterns."""
 
     version = WholeNumber(required=True, widget=forms.HiddenInput)
     configure = Name("Configure", example="No access")
@@ -78,8 +71,6 @@ class DecisionForm(Form):
 
 
 class RemainingDecisionsForm(Form):
-    """The form for applying the same decision to all undecided entries of an access review."""
-
     decision = Choice(
         "Decision",
         required=True,

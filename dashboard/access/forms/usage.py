@@ -5,10 +5,7 @@ from dashboard.core.forms.base import Form
 
 
 class ListenerForm(Form):
-    """The form for choosing the vhost in which Warren listens for broker events.
-
-    The vhost is not checked against the broker until the listener is enabled.
-    """
+    """The vhost is not checked against the broker until the listener is enabled."""
 
     vhost = fields.Name(
         "Event vhost",

@@ -73,7 +73,6 @@ class AccessResultRow:
 
     @property
     def result_label(self) -> str:
-        """The display text for whether the user may perform the operation."""
         return _MAY.get(self.may, "")
 
 
@@ -104,17 +103,14 @@ class AllBrokersAccessResult:
 
     @property
     def displayed_rows(self) -> tuple[AccessResultRow, ...]:
-        """The rows that fit on the page."""
         return self.lines[:_SHOWN]
 
     @property
     def omitted_count(self) -> int:
-        """The number of rows that don't fit on the page."""
         return max(0, len(self.lines) - _SHOWN)
 
 
 def list_visible_brokers(rights: Rights) -> list[Broker]:
-    """Return the brokers whose permissions the member may see."""
     return [broker for broker in Broker.objects.order_by("name") if can_view_permissions(rights, broker.pk)]
 
 
@@ -173,10 +169,7 @@ def check_access_on_all_brokers(rights: Rights, params: Mapping[str, str]) -> Al
 
 
 def generate_csv_rows(answer: AllBrokersAccessResult) -> Iterator[Sequence[str]]:
-    """Yield the results of a permission check as CSV rows.
-
-    Each row starts with the time at which the permissions were read, the broker and its RabbitMQ version.
-    """
+    """Each row starts with the time at which the permissions were read, the broker and its RabbitMQ version."""
     origins = {
         visible.broker.pk: (
             format_iso_timestamp(visible.at_ms),

@@ -17,11 +17,7 @@ from dashboard.access.queries.routing_keys import check_routing_key_restriction
 
 @dataclass(frozen=True, slots=True)
 class AllowedUser:
-    """A RabbitMQ user who may perform an operation, and why.
-
-    `sure` is false if Warren can't tell for certain that the broker would allow it. `is_live` is true if only an open
-    connection has the access.
-    """
+    """`sure` is false if the broker may still refuse. `is_live` is true if only an open connection has the access."""
 
     user: User
     why: SafeString
@@ -67,7 +63,6 @@ def list_admins_who_can_self_grant(index: PermissionIndex, question: Question) -
 
 
 def find_vhosts_containing_named_objects(index: PermissionIndex, fields: Mapping[str, str]) -> list[str]:
-    """Return the vhosts that contain all the queues and exchanges named in `fields`."""
     access = index.access
     exchanges = [fields[name] for name in ("exchange", "source", "destination") if fields.get(name)]
     queue = fields.get("queue", "")

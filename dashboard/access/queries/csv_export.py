@@ -26,10 +26,7 @@ _MARKS: Final = {CheckOutcome.UNDECIDABLE: "open", CheckOutcome.EXTERNAL: "open"
 
 
 def generate_access_csv(visible: VisibleAccess, table: Table) -> Iterator[str]:
-    """Yield the CSV lines for a table.
-
-    Cells that a spreadsheet would run as a formula are prefixed with an apostrophe.
-    """
+    """Cells that a spreadsheet would run as a formula are prefixed with an apostrophe."""
     headings, rows = table
     origin = (
         format_iso_timestamp(visible.at_ms),
@@ -125,7 +122,6 @@ def build_answer_table(answer: PermissionCheckResult, question: Question) -> Tab
 
 
 def build_permitted_objects_table(objects: PermittedObjects) -> Table:
-    """Return a table of the queues and exchanges on which a user has permissions, within one vhost."""
     rows = (
         [
             objects.row.user,
@@ -141,7 +137,6 @@ def build_permitted_objects_table(objects: PermittedObjects) -> Table:
 
 
 def build_findings_table(findings: Iterable[AccessFinding]) -> Table:
-    """Return a table of security findings with their explanations and suggested regexes."""
     fields = ("code", "user", "vhost", "permission", "expression", "fix")
     get_fields = attrgetter("severity.value", *fields)
     rows = ((*get_fields(one), unescape_quoted_text(one.says), WHY.get(one.code, "")) for one in findings)

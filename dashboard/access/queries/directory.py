@@ -45,8 +45,6 @@ class VhostRow:
 
 @dataclass(frozen=True, slots=True)
 class UserOrVhostListPage[Row]:
-    """One page of the user or vhost list."""
-
     page: Page[str]
     rows: Sequence[Row]
 
@@ -54,10 +52,7 @@ class UserOrVhostListPage[Row]:
 def list_users(
     index: PermissionIndex, params: Mapping[str, str], findings: Sequence[AccessFinding] | None
 ) -> UserOrVhostListPage[UserRow]:
-    """Return one page of RabbitMQ users, filtered by the search text and vhost in `params`.
-
-    Filtering by vhost keeps the users who have permissions in it.
-    """
+    """Return one page of the users that match the search text, and have permissions in the selected vhost."""
     vhost = params.get("vhost", "")
     page = _filter_and_paginate(
         (name for name, rows in index.permissions_by_user.items() if not vhost or vhost in rows), params
@@ -77,7 +72,6 @@ def list_users(
 def list_vhosts(
     index: PermissionIndex, params: Mapping[str, str], findings: Sequence[AccessFinding] | None
 ) -> UserOrVhostListPage[VhostRow]:
-    """Return one page of vhosts, filtered by the search text in `params`."""
     page = _filter_and_paginate(index.by_vhost, params)
     counts = Counter(vhost for finding in findings or () for vhost in get_finding_vhosts(finding))
     rows = [

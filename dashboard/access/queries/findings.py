@@ -92,10 +92,7 @@ ROWS_SHOWN: Final = 20
 
 @dataclass(frozen=True, slots=True)
 class FindingRow:
-    """A security finding, prepared for display.
-
-    `edit` is the query string that prefills the edit form with a fix for the finding, or empty if there is no fix.
-    """
+    """`edit` is the query string that prefills the edit form with a fix, or empty if there is no fix."""
 
     finding: AccessFinding
     says: SafeString
@@ -111,16 +108,12 @@ class FindingRow:
 
     @property
     def key(self) -> str:
-        """A query string that identifies the finding."""
         return urlencode(dict(zip(KEY, get_finding_key(self.finding), strict=True)))
 
 
 @dataclass(frozen=True, slots=True)
 class FindingGroup:
-    """A group of security findings that have the same cause.
-
-    `more` counts those that don't fit in the displayed list.
-    """
+    """Findings with the same cause. `more` counts those that don't fit in the displayed list."""
 
     first: FindingRow
     others: Sequence[FindingRow]
@@ -134,8 +127,6 @@ class FindingGroup:
 
 @dataclass(frozen=True, slots=True)
 class FindingTypeOption:
-    """An option in the dropdown that filters security findings by type, with the number of findings of that type."""
-
     code: str
     title: str
     count: int
@@ -143,10 +134,7 @@ class FindingTypeOption:
 
 @dataclass(frozen=True, slots=True)
 class FindingsPage:
-    """One page of security findings.
-
-    `total` is the number of open findings across all pages.
-    """
+    """`total` is the number of open findings across all pages."""
 
     groups: Sequence[FindingGroup]
     kinds: Sequence[FindingTypeOption]
@@ -164,7 +152,6 @@ def get_problem_code(finding: AccessFinding) -> str:
 def split_open_and_accepted_findings(
     broker: Broker, findings: Iterable[AccessFinding]
 ) -> tuple[list[AccessFinding], list[tuple[AccessFinding, Silence]]]:
-    """Split findings into those that are open and those that were accepted as known risks."""
     active = get_active_silences(clock.now_ms())
     accepted = {one.fault: one for one in active if one.origin == Origin.RISK and one.broker_id == broker.pk}
     # Building a code is too slow to do for every finding of a large broker.
@@ -223,7 +210,6 @@ def build_findings_page(
 
 
 def filter_findings(findings: Iterable[AccessFinding], params: Mapping[str, str]) -> list[AccessFinding]:
-    """Filter findings by `kind`, `user` and `vhost`."""
     kind = params.get("kind", "")
     user = params.get("user", "")
     matching = [finding for finding in findings if kind in {"", finding.code} and user in {"", finding.user}]

@@ -38,10 +38,7 @@ def wait_for_all_findings(access: VisibleAccess, patience_s: float) -> Sequence[
 
 
 def wait_for_findings(index: PermissionIndex, patience_s: float) -> Sequence[AccessFinding] | None:
-    """Return the security findings that the user can see, worst first.
-
-    Return None if they aren't ready within `patience_s` seconds.
-    """
+    """Return the findings that the user can see, worst first, or None if they aren't ready within `patience_s`."""
     of_broker = index.part_of or index
     with _lock:
         work = _cache.get(of_broker)

@@ -28,10 +28,7 @@ _COUNTING_S: Final = 0.3
 
 @dataclass(frozen=True, slots=True)
 class AxisPagination:
-    """The pagination state of the permission matrix's rows or columns.
-
-    `before` and `after` link to the previous and next page.
-    """
+    """A page of the matrix's rows or columns. `before` and `after` link to the previous and next page."""
 
     first: int
     last: int
@@ -51,10 +48,7 @@ class MatrixRow:
 
 @dataclass(frozen=True, slots=True)
 class Matrix:
-    """The visible part of the permission matrix, after filtering and pagination.
-
-    If `only_vhost` is set, a row's cells are the user's three patterns in that vhost, or empty without access.
-    """
+    """With `only_vhost`, a row's cells are the user's three patterns in that vhost, or empty without access."""
 
     vhosts: Sequence[str]
     lines: Sequence[MatrixRow]
@@ -68,7 +62,6 @@ class Matrix:
 def build_permission_matrix(
     index: PermissionIndex, params: Mapping[str, str], broker_id: int, findings: Sequence[AccessFinding]
 ) -> Matrix:
-    """Return the requested page of the permission matrix."""
     user_url = reverse("pages:access_user", args=[broker_id])
     wanted_user, wanted_vhost = params.get("find_user", ""), params.get("find_vhost", "")
     users, vhosts = _filter_users_and_vhosts(index, params)
@@ -105,11 +98,7 @@ def filter_permission_rows(index: PermissionIndex, params: Mapping[str, str]) ->
 
 
 def _filter_users_and_vhosts(index: PermissionIndex, params: Mapping[str, str]) -> tuple[list[str], list[str]]:
-    """Return the users and vhosts to show in the permission matrix.
-
-    A user filter also hides the vhosts that none of the matching users can access. Likewise, a vhost filter hides the
-    users who can't access any matching vhost.
-    """
+    """A user filter also hides the vhosts that no matching user can access, and a vhost filter does the reverse."""
     user, selected = params.get("find_user", ""), params.get("vhost", "")
     vhost = selected or params.get("find_vhost", "")
     users = _search_names(index.permissions_by_user, user)

@@ -10,9 +10,7 @@ SHOWN: Final = 50
 
 
 def suggest_names(index: PermissionIndex, params: Mapping[str, str]) -> list[str]:
-    """Return autocomplete suggestions for the form field being typed in. Names that start with the typed text come
-    first.
-    """
+    """Return suggestions for the field being typed in. Names that start with the typed text come first."""
     field = params.get("field", "")
     typed = params.get(field, "").casefold()
     matching = (

@@ -18,10 +18,7 @@ forget = _cache.invalidate
 
 
 def get_cached_permission_index(broker: Broker) -> Entry[PermissionIndex]:
-    """Return a broker's permissions, from the cache if it is recent enough.
-
-    Raises BrokerError if fetching them fails.
-    """
+    """Fetch the permissions unless the cache is recent enough. Raises BrokerError."""
     cached, read = _cache.peek(broker), partial(_fetch_permission_index, broker)
     # Another process may have applied a plan since the read began.
     if cached and Plan.objects.filter(broker=broker, ended_ms__gte=cached.began_ms).exists():

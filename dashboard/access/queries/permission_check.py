@@ -26,8 +26,6 @@ from dashboard.access.queries.visible_permissions import VisibleAccess
 
 
 class CheckOutcome(StrEnum):
-    """The outcome of a permission check."""
-
     YES = "yes"
     SOME = "some"
     NO = "no"
@@ -54,7 +52,6 @@ class Operation:
 
     @property
     def group_heading(self) -> str:
-        """The heading under which the operation is listed in the dropdown."""
         return {"basic": "Messages", "queue": "Queue", "exchange": "Exchange"}.get(self.name.partition(".")[0], "Vhost")
 
 
@@ -107,10 +104,7 @@ _NAMED: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Reason:
-    """One sentence in the explanation of a permission check's result.
-
-    `mark` is "yes" if this step of the check passed, "no" if it failed, or "open" if that can't be determined.
-    """
+    """One step of a check's explanation. `mark` is "yes" if it passed, "no" if it failed, or "open" if unknown."""
 
     mark: str
     detail: SafeString
@@ -151,7 +145,6 @@ class PermissionCheckResult:
 
     @property
     def query_string_for_all_users(self) -> str:
-        """The query string that runs the same check for all users."""
         if self.question is None:
             return ""
         params = {"operation": self.question.operation, "vhost": self.question.vhost, **get_form_values(self.question)}
@@ -159,10 +152,7 @@ class PermissionCheckResult:
 
     @property
     def query_string_for_object_page(self) -> str:
-        """The query string for the Access page of the checked queue or exchange.
-
-        It is empty if the checked operation is connecting to a vhost.
-        """
+        """The query string for the checked queue's or exchange's Access page. It is empty for `connect`."""
         if self.question is None or self.question.operation == "connect":
             return ""
         of_queue = "queue" in _BY_NAME[self.question.operation].fields
@@ -188,7 +178,6 @@ class PermissionCheckResult:
 
 
 def get_form_values(question: Question) -> dict[str, str]:
-    """Return the form field values for the operation being checked."""
     return {
         name: question.arguments.get(_ARGUMENTS[name], "") if name in _ARGUMENTS else getattr(question, name)
         for name in _BY_NAME[question.operation].fields

@@ -63,8 +63,6 @@ class OperationAccess:
 
 @dataclass(frozen=True, slots=True)
 class UserAccessRow:
-    """A RabbitMQ user, and whether they may perform each operation in the table."""
-
     user: User
     may: Sequence[OperationAccess]
 
@@ -113,7 +111,6 @@ def compute_user_access_to_object(
 
 
 def compute_warren_access_to_object(visible: VisibleAccess, vhost: str, kind: str, name: str) -> WarrenAccess:
-    """Return the members, service accounts and tokens that can use a queue or exchange through Warren."""
     queue, exchange = (name, "") if kind == "queue" else ("", name)
     questions = {
         label: Question("", vhost, operation, queue=queue, exchange=exchange)
@@ -165,10 +162,7 @@ def _decide_access_for_operation(index: PermissionIndex, fields: Mapping[str, An
 
 
 def _check_read_permission_on_exchange(index: PermissionIndex, user: str, vhost: str, exchange: str) -> AccessDecision:
-    """Check whether a user has the read permission that is needed to bind to an exchange.
-
-    Binding also needs write permission on the queue, which is not checked here.
-    """
+    """Binding also needs write permission on the queue, which is not checked here."""
     if exchange in {"", DEFAULT_EXCHANGE}:
         return AccessDecision(False, ("Nobody can bind the default exchange.",))
     expression = index.access.rows[user, vhost].read

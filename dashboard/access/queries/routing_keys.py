@@ -7,11 +7,7 @@ from brokers.rabbitmq.permissions.question import Question
 
 
 def check_routing_key_restriction(index: PermissionIndex, question: Question) -> AccessDecision | None:
-    """Check whether topic permissions restrict an otherwise allowed operation to certain routing keys.
-
-    If so, return an "allowed" decision that explains the restriction. Return None if not, or if `question` already
-    specifies a routing key.
-    """
+    """If `question` has no routing key and only some keys are allowed, return an "allowed" decision that says so."""
     publishes = question.operation == "basic.publish"
     if question.routing_key or not (publishes or question.operation.endswith("bind")):
         return None

@@ -68,8 +68,6 @@ class CollectionMethodRow:
 
 @dataclass(frozen=True, slots=True)
 class CollectionGapRow:
-    """A period for which no permission usage was collected."""
-
     name: str
     start: dt.datetime
     end: dt.datetime
@@ -82,10 +80,7 @@ class CollectionGapRow:
 
 @dataclass(frozen=True, slots=True)
 class UsageStatus:
-    """The status of collecting permission usage on a broker.
-
-    `gaps` lists the most recent periods without data, and `gap_count` is the total number of such periods.
-    """
+    """`gaps` lists the most recent periods without data, and `gap_count` is their total number."""
 
     listening: bool
     vhost: str
@@ -100,19 +95,13 @@ class UsageStatus:
 
 @dataclass(frozen=True, slots=True)
 class RecordedAction:
-    """A recorded client action, with the time at which it was last seen."""
-
     row: Observation
     at: dt.datetime
 
 
 @dataclass(frozen=True, slots=True)
 class OperationUsageRow:
-    """The queues or exchanges on which a user performed one kind of operation.
-
-    - `names`: the names and families to display.
-    - `more`: how many others there are.
-    """
+    """The objects of one kind of operation. `names` has the displayed names and families. `more` counts the rest."""
 
     verb: str
     names: tuple[str, ...]
@@ -132,10 +121,7 @@ class PermissionUse:
 
 @dataclass(frozen=True, slots=True)
 class UserActivity:
-    """A RabbitMQ user's sign-ins, clients and permission usage.
-
-    `failed_sign_ins` is None if the member viewing the page isn't allowed to see failed sign-ins.
-    """
+    """`failed_sign_ins` is None if the member isn't allowed to see them."""
 
     since: dt.datetime | None
     sign_in: RecordedAction | None
@@ -149,11 +135,7 @@ class UserActivity:
 
 
 def load_usage_status(broker: Broker) -> UsageStatus:
-    """Return the status of collecting permission usage on a broker.
-
-    Error messages in the status can name any vhost, so show them only to members with the operator role on the whole
-    broker.
-    """
+    """The errors can name any vhost, so show them only to members with the operator role on the whole broker."""
     state, now = UsageState.objects.filter(broker=broker).first() or UsageState(), clock.now_ms()
     coverage = read_coverage(broker.pk, now - PERIOD_MS, now)
     sources = tuple(_build_usage_source_row(broker, state, one, now) for one in coverage.values())
@@ -167,7 +149,6 @@ def load_usage_status(broker: Broker) -> UsageStatus:
 
 
 def list_recent_access_failures(broker: Broker, operation: UsageOperation, vhost: str = "") -> list[RecordedAction]:
-    """Return a broker's most recent denied operations or failed sign-ins."""
     rows = Observation.objects.filter(broker=broker, operation=operation)
     return _list_latest_recorded_actions(rows.filter(vhost=remove_nul_characters(vhost)) if vhost else rows)
 
@@ -182,10 +163,7 @@ def get_last_seen_times(broker: Broker, users: Iterable[str], vhosts: Collection
 
 
 def get_user_activity(broker: Broker, user: str, vhosts: Collection[str] | None) -> UserActivity:
-    """Return a RabbitMQ user's recorded activity in the given vhosts.
-
-    Pass `vhosts=None` to cover the whole broker. Only then does the result include failed sign-ins.
-    """
+    """Pass `vhosts=None` to cover the whole broker. Only then does the result include failed sign-ins."""
     now = clock.now_ms()
     rows = _get_recorded_actions_in_vhosts(broker, vhosts).filter(user=replace_nul_characters(user))
     recent = rows.filter(last_ms__gte=now - PERIOD_MS)

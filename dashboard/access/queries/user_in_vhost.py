@@ -37,10 +37,7 @@ class PermittedObject:
 
     @property
     def allowed_operations(self) -> str:
-        """The operations that the user may perform on this object, as comma-separated text.
-
-        Declaring and deleting are never listed for `amq.*` exchanges, because RabbitMQ forbids both.
-        """
+        """A comma-separated list. RabbitMQ forbids declaring and deleting `amq.*` exchanges, so neither is listed."""
         fixed = self.kind == "exchange" and self.name.startswith("amq.")
         useful = [permission for permission in self.permissions if not (fixed and permission == "configure")]
         operations = (_GOOD_FOR | _GOOD_FOR_STREAMS) if self.is_stream else _GOOD_FOR
@@ -49,10 +46,7 @@ class PermittedObject:
 
 @dataclass(frozen=True, slots=True)
 class PermittedObjects:
-    """The queues and exchanges on which a user has permissions, within one vhost.
-
-    `partly` is true if regex matching timed out, which leaves the list incomplete.
-    """
+    """A user's objects in one vhost. `partly` is true if matching timed out, which leaves the list incomplete."""
 
     row: PermissionRow
     permitted: Sequence[PermittedObject]
@@ -60,22 +54,18 @@ class PermittedObjects:
 
     @property
     def displayed_objects(self) -> Sequence[PermittedObject]:
-        """The objects that fit on the page."""
         return self.permitted[:SHOWN]
 
     @property
     def omitted_count(self) -> int:
-        """The number of objects that don't fit on the page."""
         return len(self.permitted) - len(self.displayed_objects)
 
     @property
     def expressions(self) -> list[tuple[str, str]]:
-        """The user's configure, write and read regexes, as (permission name, regex) pairs."""
         return [(name, getattr(self.row, name)) for name in PERMISSIONS]
 
 
 def find_permitted_objects(index: PermissionIndex, row: PermissionRow) -> PermittedObjects:
-    """Return the existing queues and exchanges that a permission row applies to."""
     permitted = list(_generate_permitted_objects(index, row))
     names = (index.queues[row.vhost], index.exchanges[row.vhost])
     partly = any(getattr(row, permission) in of_kind.given_up for permission in PERMISSIONS for of_kind in names)

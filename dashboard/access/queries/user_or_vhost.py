@@ -33,8 +33,6 @@ class UserPermissionRow:
 
 @dataclass(frozen=True, slots=True)
 class PermissionTable:
-    """Vhost permission rows and the related topic permissions."""
-
     lines: Sequence[UserPermissionRow]
     topics: Sequence[TopicRow]
 
@@ -53,7 +51,6 @@ def build_user_permission_table(index: PermissionIndex, name: str, user_url: str
 
 
 def build_vhost_permission_table(index: PermissionIndex, vhost: str, user_url: str) -> PermissionTable:
-    """Return the permissions of each user in a vhost."""
     rows = index.by_vhost.get(vhost, {})
     users = sorted(rows, key=natural_sort_key)
     lines = [_build_user_permission_row(index, rows[user], user_url) for user in users]

@@ -17,10 +17,7 @@ from dashboard.accounts.rights import Permission, Rights, Role
 
 @dataclass(frozen=True)
 class VisibleAccess:
-    """The part of a broker's permissions that one member may see.
-
-    `external` lists the enabled external auth backends. `rights` are the member's own permissions in Warren.
-    """
+    """What one member may see. `external` lists the enabled external auth backends. `rights` are the member's own."""
 
     broker: Broker
     index: PermissionIndex
@@ -72,7 +69,6 @@ class VisibleAccess:
 
     @property
     def read_at(self) -> dt.datetime:
-        """When the permissions were read."""
         return dt.datetime.fromtimestamp(self.at_ms / 1000, dt.UTC)
 
 
@@ -95,10 +91,7 @@ def can_view_permissions(rights: Rights, broker_id: int) -> bool:
 
 
 def load_visible_permissions(rights: Rights, broker: Broker) -> VisibleAccess:
-    """Return the permissions that a member may see.
-
-    Raises RefusedError or PermissionsUnavailableError.
-    """
+    """Return the permissions that a member may see. Raises RefusedError or PermissionsUnavailableError."""
     if not can_view_permissions(rights, broker.pk):
         raise RefusedError(describe_missing_role(rights, Role.OPERATOR, broker))
     sees_all_vhosts = rights.has_role(Role.OPERATOR, broker.pk)

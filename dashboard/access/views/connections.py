@@ -23,7 +23,6 @@ from dashboard.core.in_place import get_dialog_parent_url
 
 @require_http_methods(["GET", "POST"])
 def close_plan_connections(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
-    """Close the connections that stayed open after a plan."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
     fetch = partial(
         closing.fetch_connections_left_by_plan, get_request_actor(request), get_plan_or_404(broker, plan_id)

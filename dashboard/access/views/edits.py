@@ -49,10 +49,7 @@ from dashboard.core.time_range.period import parse_period
 
 @require_http_methods(["GET", "POST"])
 def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show the form for editing RabbitMQ users and permissions. On POST, create a plan to preview.
-
-    The form can be prefilled through the query string.
-    """
+    """Show the edit form, which the query string can prefill. On POST, create a plan to preview."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     entered = (request.POST if request.method == "POST" else request.GET).dict()
     operation = entered.get("operation", "")
@@ -174,10 +171,7 @@ def undo_single_permission_change(request: HttpRequest, broker_id: int, plan_id:
 
 @require_safe
 def access_history(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """List the changes to RabbitMQ users and permissions.
-
-    If the query string has a time range, compare the permissions at its start and its end instead.
-    """
+    """List the changes or, if the query string has a time range, compare the permissions at its start and end."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
     params, now_ms = request.GET.dict(), clock.now_ms()
     period = parse_period(params, now_ms)

@@ -24,10 +24,7 @@ from dashboard.core.responses import CSV, build_download_response, sanitize_loca
 
 @require_safe
 def all_brokers_access_page(request: HttpRequest) -> HttpResponse:
-    """Show the page for checking a permission on all brokers.
-
-    The query string specifies the permission to check. With `format=csv`, the result is downloaded as CSV.
-    """
+    """Run the check that the query string describes. With `format=csv`, download the result."""
     rights = get_request_rights(request)
     brokers = list_visible_brokers(rights)
     if not brokers:

@@ -59,10 +59,7 @@ def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse
 
 @require_http_methods(["GET", "POST"])
 def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Accept a security finding as a known risk for a limited time.
-
-    Optionally, also accept the other findings in its group.
-    """
+    """Accept a finding, and optionally the others in its group, as a known risk for a limited time."""
     get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     access = get_access_or_error_page(request, broker_id)
     if isinstance(access, HttpResponse):
@@ -101,10 +98,7 @@ def _is_same_key(first: tuple[str, ...], second: tuple[str, ...]) -> bool:
 def build_findings_context(
     request: HttpRequest, access: VisibleAccess, *, user: str = "", vhost: str = ""
 ) -> dict[str, object]:
-    """Return the template context for the security findings on the page of a RabbitMQ user or vhost.
-
-    The list of findings is empty while they are still being computed.
-    """
+    """Return the context for a user's or vhost's page. Its findings are empty while they are being computed."""
     findings = wait_for_all_findings(access, _PATIENCE_S / 10)
     unaccepted, _ = split_open_and_accepted_findings(access.broker, findings or ())
     concerning = [finding for finding in filter_findings_by_vhost(unaccepted, vhost) if user in {"", finding.user}]

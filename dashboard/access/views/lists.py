@@ -21,7 +21,6 @@ from dashboard.accounts.rights import get_request_rights
 
 @require_safe
 def user_list(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """List the broker's users."""
     access = get_access_or_error_page(request, broker_id, "permissions")
     if isinstance(access, HttpResponse):
         return access

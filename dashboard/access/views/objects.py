@@ -21,7 +21,6 @@ from dashboard.operations.queries.vhost import fetch_vhost_settings
 
 @require_safe
 def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show a broker user's permissions in each vhost."""
     access = get_access_or_error_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
@@ -52,7 +51,6 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def _render_user_permissions_in_vhost(request: HttpRequest, access: VisibleAccess, user: User) -> HttpResponse:
-    """Show the queues and exchanges on which the user has permissions, within one vhost."""
     vhost = get_vhost_or_404(request, access, "vhost")
     row = access.index.access.rows.get((user.name, vhost))
     if row is None:
@@ -72,7 +70,6 @@ def _render_user_permissions_in_vhost(request: HttpRequest, access: VisibleAcces
 
 @require_safe
 def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show the users with access to a vhost, and their permissions."""
     access = get_access_or_error_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access

@@ -35,9 +35,7 @@ _PATIENCE_S = 0.1
 
 @require_safe
 def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show the permission matrix, and the result of a permission check if one was submitted. Requires the operator
-    role.
-    """
+    """Show the permission matrix, and the result of a submitted permission check. Requires the operator role."""
     access = get_access_or_error_page(request, broker_id, "permissions")
     if isinstance(access, HttpResponse):
         return access
@@ -75,7 +73,6 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_safe
 def render_autocomplete_suggestions(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Render autocomplete suggestions for a field of the permission check form."""
     access = get_access_or_error_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return HttpResponse()
@@ -83,10 +80,7 @@ def render_autocomplete_suggestions(request: HttpRequest, broker_id: int) -> Htt
 
 
 def get_security_findings_if_ready(access: VisibleAccess, vhost: str) -> Sequence[AccessFinding] | None:
-    """Return the open security findings, or None if they are still being computed.
-
-    An empty `vhost` means all vhosts.
-    """
+    """Return the open findings, or None while they are being computed. An empty `vhost` means all vhosts."""
     findings = wait_for_all_findings(access, _PATIENCE_S)
     if findings is None:
         return None

@@ -24,10 +24,7 @@ from dashboard.core.responses import CSV, build_download_response
 
 @require_safe
 def show_report(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
-    """Show the report of an access review, or download it as JSON or CSV.
-
-    A CSV file holds only one of the report's tables, selected by the `table` query parameter.
-    """
+    """Show the report, or download it as JSON or CSV. A CSV file holds one table, selected by `table`."""
     rights = get_request_rights(request)
     review = get_review_or_404(rights, broker_id, review_id)
     report, name = read_report(rights, review), f"access-review-{review.pk}"

@@ -168,7 +168,6 @@ def record_decision_for_entry(request: HttpRequest, broker_id: int, review_id: i
 
 @_dialog
 def record_remaining_decisions(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
-    """Record a decision for all undecided entries of an access review at once."""
     rights = get_request_rights(request)
     review = get_review_or_404(rights, broker_id, review_id)
     require_role(rights, Role.OPERATOR, review.broker, review.vhost)
@@ -220,7 +219,6 @@ def refresh_review(request: HttpRequest, broker_id: int, review_id: int) -> Http
 
 @require_POST
 def create_change_plan_from_review(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
-    """Create a plan of permission changes from an access review's decisions, and redirect to its preview."""
     review = get_review_or_404(get_request_rights(request), broker_id, review_id)
     try:
         return redirect(
@@ -233,14 +231,12 @@ def create_change_plan_from_review(request: HttpRequest, broker_id: int, review_
 
 @_dialog
 def close_review(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
-    """Close a review after a confirmation."""
     review = get_review_or_404(get_request_rights(request), broker_id, review_id)
     return _confirm_review_action(request, review, "close", acting.close_review, _build_review_url(review))
 
 
 @_dialog
 def delete_review(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
-    """Delete an open review after a confirmation."""
     review = get_review_or_404(get_request_rights(request), broker_id, review_id)
     return _confirm_review_action(
         request, review, "delete", acting.delete_review, reverse("pages:access_reviews", args=[broker_id])

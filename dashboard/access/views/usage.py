@@ -21,10 +21,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 
 @require_safe
 def permission_usage_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show how permission usage is collected, gaps in the data, and recent failures.
-
-    Works even if the broker is down.
-    """
+    """Show how usage is collected, gaps in the data, and recent failures. Works even if the broker is down."""
     rights = get_request_rights(request)
     broker = get_broker_and_require_role(rights, broker_id, Role.OPERATOR)
     context = {
@@ -39,7 +36,6 @@ def permission_usage_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_http_methods(["GET", "POST"])
 def enable_event_listener(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Enable the listener that collects permission usage from the broker's events."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     form = ListenerForm(
         request.POST if request.method == "POST" else None, initial={"vhost": load_usage_status(broker).vhost}

@@ -25,8 +25,6 @@ _SELDOM_MS: Final = 900_000
 
 @dataclass(frozen=True, slots=True)
 class HistoryEntry:
-    """One permission change, with the time it was detected and who made it."""
-
     worded: ChangeDescription
     by_whom: str
     at: dt.datetime
@@ -57,14 +55,9 @@ class HistoryPage:
 
 
 def build_history_page(broker: Broker, params: Mapping[str, str], period: Period, now_ms: int) -> HistoryPage:
-    """Return the data for the permission history page.
+    """List each change or, if `period` is limited, compare its start with its end.
 
-    If `period` is limited, the page compares its start with its end instead of listing each change.
-
-    `params` can contain:
-
-    - `before`: the ID of a change, to list only older ones.
-    - `vhost`: the vhost to filter by.
+    `params` can have a `vhost` to filter by, and the ID of a change as `before`, to list only older ones.
     """
     vhost = params.get("vhost", "")
     reading = AccessSeen.objects.filter(broker=broker).first() or AccessSeen(broker=broker)

@@ -30,8 +30,6 @@ _STATES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class ChangeRow:
-    """One change in a plan, with its outcome."""
-
     worded: ChangeDescription
     step: PlanStep
 
@@ -42,8 +40,6 @@ class ChangeRow:
 
 @dataclass(frozen=True, slots=True)
 class PlanPage:
-    """The data for the page that shows a planned set of permission changes."""
-
     plan: Plan
     title: str
     state: PlanState
@@ -56,7 +52,6 @@ class PlanPage:
 
     @property
     def omitted_count(self) -> int:
-        """The number of changes that are not listed."""
         return self.total - len(self.rows)
 
     @property
@@ -84,17 +79,14 @@ class PlanPage:
 
     @property
     def warnings(self) -> list[tuple[Severity, SafeString]]:
-        """The preview's warnings, each with its severity."""
         return [(warning.severity, render_quoted_text_as_code(warning.says)) for warning in self.preview.warnings]
 
     @property
     def resolved_findings(self) -> list[SafeString]:
-        """The security findings that the planned changes would fix."""
         return [render_quoted_text_as_code(says) for says in self.preview.solved]
 
     @property
     def unapplied_change_count(self) -> int:
-        """The number of changes that have not been applied."""
         return self.total - self.done
 
     @property

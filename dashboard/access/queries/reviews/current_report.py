@@ -18,11 +18,7 @@ _PATIENCE_S: Final = 60
 
 
 def read_report(rights: Rights, review: Review) -> Report:
-    """Return an access review's report.
-
-    This requires the operator role on the whole broker, because the report lists changes to RabbitMQ users, which don't
-    belong to any one vhost.
-    """
+    """Requires the operator role on the whole broker, because the listed changes to users belong to no vhost."""
     require_role(rights, Role.OPERATOR, review.broker)
     if review.is_closed:
         return decode_stored_report(review)

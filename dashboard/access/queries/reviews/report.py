@@ -63,10 +63,7 @@ class ReportEntry(msgspec.Struct, frozen=True):
 
 
 class ReportFinding(msgspec.Struct, frozen=True):
-    """A permission problem that is still open in an access review: nobody has fixed it or accepted the risk.
-
-    If `text` quotes a pattern, `summary` describes the problem without the pattern.
-    """
+    """A problem that was neither fixed nor accepted. If `text` quotes a pattern, `summary` is a text without one."""
 
     severity: str
     title: str
@@ -78,10 +75,7 @@ class ReportFinding(msgspec.Struct, frozen=True):
 
 
 class ReportRisk(msgspec.Struct, frozen=True):
-    """A risk that a reviewer accepted: either a permission problem or unused access.
-
-    `until_ms` is when the acceptance expires. It is None for unused access, whose acceptance doesn't expire.
-    """
+    """An accepted finding or unused access. `until_ms` is None for unused access, whose acceptance doesn't expire."""
 
     title: str
     user: str
@@ -168,10 +162,7 @@ def build_report(
     live: LiveAccess,
     backends: tuple[str, ...],
 ) -> Report:
-    """Build an access review's report from the decisions made so far.
-
-    `findings` are the permission problems found on the broker. `index` is None if the broker couldn't be read.
-    """
+    """Build the report from the decisions made so far. `index` is None if the broker couldn't be read."""
     rows, abilities = list(review.entries.order_by("vhost", "user")), {}
     if index is not None:
         non_durable = load_queue_facts(review.broker, clock.now_ms()).non_durable
@@ -263,12 +254,10 @@ def list_refusals_after_changes(review: Review) -> list[ReportRefusal]:
 
 
 def encode_report(report: Report) -> str:
-    """Return a report as the JSON that is stored and exported."""
     return msgspec.json.encode(report).decode()
 
 
 def decode_stored_report(review: Review) -> Report:
-    """Return the report of a closed review."""
     return msgspec.json.decode(review.report, type=Report)
 
 

@@ -35,10 +35,7 @@ _SHORT_LIST: Final = 48
 
 @dataclass(frozen=True, slots=True)
 class UsageDescription:
-    """A description of the queues or exchanges that a RabbitMQ user has used.
-
-    `brief` is a shorter version of `full`, for use in tables.
-    """
+    """The queues or exchanges that a user has used. `brief` is a shorter version of `full`, for tables."""
 
     verb: str
     brief: str
@@ -47,10 +44,7 @@ class UsageDescription:
 
 @dataclass(frozen=True, slots=True)
 class ReviewedPermission:
-    """A user's configure, write or read permission, as shown in an access review.
-
-    `new` is the regular expression that would replace the current one, or None if there is no change.
-    """
+    """A configure, write or read permission. `new` is the regex that would replace it, or None without a change."""
 
     name: str
     current: str
@@ -68,8 +62,6 @@ class ReviewedPermission:
 
 @dataclass(frozen=True, slots=True)
 class UsageDataCoverage:
-    """The share of an access review's period for which one data source recorded usage."""
-
     name: str
     share: str
     first_ms: int | None
@@ -77,11 +69,7 @@ class UsageDataCoverage:
 
 
 def build_permission_rows(snapshot: AccessSnapshot, decided: dict[str, str] | None = None) -> list[ReviewedPermission]:
-    """Return a table row for each of a RabbitMQ user's configure, write and read permissions.
-
-    Each row includes a replacement pattern, if there is one. The patterns come from `decided` (the reviewer's choice)
-    if it is given, and from Warren's suggestion otherwise.
-    """
+    """Return one row per permission. New patterns come from the reviewer (`decided`), or else from the suggestion."""
     suggestion = snapshot.suggestion
     return [
         ReviewedPermission(
@@ -99,7 +87,6 @@ def build_permission_rows(snapshot: AccessSnapshot, decided: dict[str, str] | No
 
 
 def describe_usage_data_limitations(snapshot: AccessSnapshot) -> list[str]:
-    """Return caveats about the usage data on which the suggested permissions are based."""
     return [LIMITS[code] for code in snapshot.suggestion.limits]
 
 
@@ -136,7 +123,6 @@ def summarize_suggested_permissions(snapshot: AccessSnapshot) -> str:
 
 
 def summarize_usage_data_coverage(coverage: Coverage) -> list[UsageDataCoverage]:
-    """Return how much of the review period each source of usage data covers."""
     return [
         UsageDataCoverage(_SOURCES[name], formats.format_percent(min(source.share, 1)), source.first_ms, source.gaps)
         for name, source in coverage.sources.items()

@@ -14,10 +14,7 @@ from dashboard.accounts.rights import Rights, Role
 
 @dataclass(frozen=True, slots=True)
 class ReviewProgress:
-    """The progress of an access review: how many users' permissions the reviewers chose to keep, narrow or remove.
-
-    `applied` counts the changes that have already been made on the broker.
-    """
+    """The number of entries by decision. `applied` counts the changes that were already made on the broker."""
 
     total: int
     keep: int
@@ -27,25 +24,19 @@ class ReviewProgress:
 
     @property
     def reviewed_count(self) -> int:
-        """The number of entries with a decision."""
         return self.keep + self.narrow + self.remove
 
     @property
     def unreviewed_count(self) -> int:
-        """The number of entries without a decision."""
         return self.total - self.reviewed_count
 
     @property
     def unapplied_change_count(self) -> int:
-        """The number of changes that have not been applied yet."""
         return self.narrow + self.remove - self.applied
 
 
 def get_reviewable_broker(rights: Rights, broker_id: int) -> Broker:
-    """Return the broker if the member is an operator in at least one of its vhosts.
-
-    Raises Http404 or RefusedError otherwise.
-    """
+    """Raises Http404 or RefusedError unless the member is an operator in at least one of the broker's vhosts."""
     broker = get_broker_or_404(rights, broker_id)
     if not can_view_permissions(rights, broker_id):
         raise RefusedError(describe_missing_role(rights, Role.OPERATOR, broker))
@@ -93,6 +84,5 @@ def get_entry_or_404(rights: Rights, review: Review, entry_id: int) -> Entry:
 
 
 def compute_review_progress(entries: QuerySet[Entry]) -> ReviewProgress:
-    """Count an access review's entries by the reviewer's decision."""
     by_decision = {decision: Count("pk", filter=Q(decision=decision)) for decision in Decision.values}
     return ReviewProgress(**entries.aggregate(total=Count("pk"), applied=Count("applied_ms"), **by_decision))
