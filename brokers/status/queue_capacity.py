@@ -1,6 +1,5 @@
 """Determines a queue's length limit and overflow behavior."""
 
-import math
 from dataclasses import dataclass, replace
 
 from brokers.rabbitmq.dead_letters.problems import Code
@@ -69,17 +68,11 @@ def _is_dead_letter_exchange_missing(detail: QueueDetail) -> bool:
     return any(fault.code is Code.NO_EXCHANGE and not fault.kept for fault in detail.dead_letter_faults)
 
 
-def find_reached_length_limit(
-    detail: QueueDetail, ready: float, size: float = math.nan, *, loses: bool = False
-) -> LengthLimit | None:
-    """Return the length limit that a queue has reached, or None if the queue is not known to be full.
-
-    `size` is the total size of the message bodies in bytes. Pass `loses=True` if the queue is already losing messages.
-    It is then treated as full, regardless of its depth.
-    """
+def find_reached_length_limit(detail: QueueDetail, ready: float, size: float) -> LengthLimit | None:
+    """Return the length limit that a queue is known to have reached. `size` is that of its message bodies, in bytes."""
     limit = get_length_limit(detail)
     if limit is None:
         return None
-    if limit.messages is not None and (ready >= limit.messages or (loses and not limit.is_byte_limit_reached(size))):
+    if limit.messages is not None and ready >= limit.messages:
         return replace(limit, size=None)
-    return replace(limit, messages=None) if limit.is_byte_limit_reached(size) or loses else None
+    return replace(limit, messages=None) if limit.is_byte_limit_reached(size) else None

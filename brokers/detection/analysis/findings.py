@@ -7,17 +7,20 @@ import msgspec
 import numpy as np
 
 from brokers.core.clock import MINUTE_MS
-from brokers.detection.analysis.queue_groups import QueueGroup
 from brokers.detection.analysis.snapshot import HealthAnalysis, analyze_snapshot
 from brokers.detection.detector import Context, MissingInputError, Result
 from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
 from brokers.findings.finding import Finding
 from brokers.jobs.periodic.parts import has_part_failed
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
 from brokers.polling.snapshot.events import EventKind
+from brokers.registry.details import decode_queue_detail
 from brokers.status.nodes import MAINTENANCE_MINUTES, NodeHealth
 from brokers.status.steps import Step
 from brokers.status.text.consumers import describe_consumer_state
@@ -108,6 +111,12 @@ def add_up_messages(context: Context, findings: Sequence[Finding], rates: Mappin
     return result
 
 
-def describe_consumers(queue: QueueGroup) -> str:
-    state = math.nan if queue.state is None else float(queue.state)
-    return describe_consumer_state(state, queue.seen, has_standbys=queue.has_standbys)
+def read_consumer_metrics(snapshot: LatestSnapshot, row: int) -> ConsumerStateMetrics:
+    names = ConsumerStateMetrics.__dataclass_fields__
+    return ConsumerStateMetrics(**{name: float(get_metric_column(snapshot, Kind.QUEUE, name)[row]) for name in names})
+
+
+def describe_consumers(snapshot: LatestSnapshot, row: int, state: ConsumerState) -> str:
+    detail = decode_queue_detail(snapshot.table(Kind.QUEUE).objects[row].detail)
+    seen = read_consumer_metrics(snapshot, row)
+    return describe_consumer_state(float(state), seen, has_standbys=detail.has_single_active_consumer)

@@ -9,17 +9,12 @@ from brokers.detection.analysis import queue_groups
 from brokers.detection.analysis.failures import QueueFailure, find_failing_queues
 from brokers.detection.analysis.filling import find_nearly_full_queues
 from brokers.detection.analysis.message_loss import compute_loss_rates
-from brokers.detection.analysis.queue_groups import (
-    QueueGroup,
-    build_queue_group,
-    group_nearly_full_queues,
-    group_queues_with_stuck_consumers,
-    group_rows_by_vhost,
-)
+from brokers.detection.analysis.queue_groups import QueueGroup, group_queues, group_queues_by_harm
 from brokers.findings.codes import Code
 from brokers.findings.silences.cache import load_expectations
 from brokers.jobs.periodic.parts import PartRun
 from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -74,15 +69,15 @@ class QueueChecks:
         if not details:
             return []
         down = [row for row, queue in enumerate(objects) if queue.detail in details]
-        by_vhost = group_rows_by_vhost(self._snapshot, down)
-        groups = [build_queue_group(self._snapshot, vhost, rows, broken=True) for vhost, rows in by_vhost.items()]
+        depths = np.nan_to_num(get_metric_column(self._snapshot, Kind.QUEUE, "total"))
+        groups = group_queues_by_harm(self._snapshot, {row: float(depths[row]) for row in down})
         self._down = set(down)
         return groups
 
     def _check_message_loss(self) -> list[QueueGroup]:
         lost = compute_loss_rates(self._snapshot, self._lost_before)
-        by_vhost = group_rows_by_vhost(self._snapshot, sorted(self._select_lasting_queues(lost) - self._down))
-        groups = [build_queue_group(self._snapshot, vhost, rows, lost=lost) for vhost, rows in by_vhost.items()]
+        rows = sorted(self._select_lasting_queues(lost) - self._down)
+        groups = group_queues_by_harm(self._snapshot, {row: lost[row] for row in rows})
         self.lost = lost
         return groups
 
@@ -95,8 +90,8 @@ class QueueChecks:
         meant_to_fill = self._get_expectations().list_queues(Code.LOSING_MESSAGES)
         nearly_full = find_nearly_full_queues(self._snapshot, meant_to_fill)
         filling = {row: seconds for row, seconds in nearly_full.items() if row not in self.lost}
-        by_vhost = group_rows_by_vhost(self._snapshot, (row for row in filling if row not in self._down))
-        groups = [group_nearly_full_queues(self._snapshot, vhost, rows, filling) for vhost, rows in by_vhost.items()]
+        urgency = {row: -seconds for row, seconds in filling.items() if row not in self._down}
+        groups = group_queues_by_harm(self._snapshot, urgency)
         self.filling = filling
         return groups
 
@@ -104,7 +99,7 @@ class QueueChecks:
         by_slot = find_failing_queues(self._snapshot)
         rows = np.searchsorted(self._snapshot.table(Kind.QUEUE).slots, list(by_slot)).tolist()
         failures = dict(zip(rows, by_slot.values(), strict=True))
-        groups = queue_groups.group_failing_queues(self._snapshot, failures)
+        groups = group_queues(self._snapshot, failures)
         self.failures = failures
         return groups
 
@@ -122,8 +117,7 @@ class QueueChecks:
         reported = {*self._down, *self._held, *(explained - expected), *(overflowing - (expected & dead))}
         groups = []
         for state, rows in states.items():
-            by_vhost = group_rows_by_vhost(self._snapshot, (row for row in rows.tolist() if row not in reported))
-            groups += [build_queue_group(self._snapshot, vhost, own, state=state) for vhost, own in by_vhost.items()]
+            groups += group_queues(self._snapshot, (row for row in rows.tolist() if row not in reported), state)
         self._stalled = set(states[ConsumerState.STALLED].tolist())
         return groups
 
@@ -137,7 +131,6 @@ class QueueChecks:
     def _check_stuck_consumers(self) -> list[QueueGroup]:
         found = find_stuck_consumers_per_queue(self._snapshot)
         stuck = {row: len(names) for row, names in found.items() if row not in self._held}
-        by_vhost = group_rows_by_vhost(self._snapshot, sorted(stuck.keys() - self._down - self._stalled))
-        groups = [group_queues_with_stuck_consumers(self._snapshot, vhost, rows) for vhost, rows in by_vhost.items()]
+        groups = group_queues(self._snapshot, sorted(stuck.keys() - self._down - self._stalled))
         self.stuck = stuck
         return groups

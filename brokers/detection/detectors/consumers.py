@@ -18,7 +18,6 @@ from brokers.detection.analysis.findings import (
     require_poll_part,
 )
 from brokers.detection.analysis.onsets import add_onsets
-from brokers.detection.analysis.queue_groups import QueueGroup, build_queue_group
 from brokers.detection.analysis.slowdowns import Activities, read_baselines, read_recent_activity
 from brokers.detection.analysis.unused_queues import flag_unused_queues
 from brokers.detection.detector import Context, Detector, Result
@@ -33,9 +32,11 @@ from brokers.metrics.derived_columns import STATES_PART
 from brokers.metrics.exits.routes import ExitSettings, get_exit_settings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.registry.details import decode_queue_detail
 from brokers.status.details import get_queue_traits
 from brokers.status.loss_evidence import ClusterHistory
 from brokers.status.nodes import has_resource_alarm
+from brokers.status.queue_capacity import find_reached_length_limit
 from brokers.status.steps import Step
 from brokers.status.text.overflow import describe_full_queue
 from brokers.status.text.work import describe_missed_pace, get_queue_work
@@ -65,6 +66,8 @@ _TEMPLATES = {
 CONSUMER_STATES = {template.code: state for state, template in _TEMPLATES.items()}
 # The effects of one failover are over after this long.
 _FAILOVER_MS = 300_000
+# A past depth is shown for comparison only if it is at least this old.
+_PAST_MS = 120_000
 
 
 class _State(msgspec.Struct):
@@ -172,20 +175,39 @@ def _describe(finding: Finding, snapshot: LatestSnapshot, row: int) -> tuple[str
     if finding.title == UNACKED_GROWING:
         return finding.title, describe_unacked_growth(snapshot, row)
     slot = snapshot.table(Kind.QUEUE).objects[row].slot
-    queue = build_queue_group(snapshot, finding.vhost, [row], state=CONSUMER_STATES[finding.code])
-    detail = _describe_backlog(queue) if queue.state is ConsumerState.STOPPED else describe_consumers(queue)
-    if queue.state in {ConsumerState.STOPPED, ConsumerState.STALLED}:
+    state = CONSUMER_STATES[finding.code]
+    if state is ConsumerState.STOPPED:
+        detail = _describe_backlog(snapshot, row)
+    else:
+        detail = describe_consumers(snapshot, row, state)
+    if state in {ConsumerState.STOPPED, ConsumerState.STALLED}:
         detail += f" {describe_missed_pace(snapshot, slot)}"
     return finding.title, detail.strip()
 
 
-def _describe_backlog(queue: QueueGroup) -> str:
-    detail = f"{format_quantity(queue.messages, 'message')} waiting"
-    if queue.hour_ago is not None and queue.hour_ago != queue.messages:
-        ago = formats.format_duration(60 * round(queue.hour_span_s / 60))
-        sign = "+" if queue.messages > queue.hour_ago else "−"
-        detail += f" ({sign}{formats.format_count(abs(queue.messages - queue.hour_ago))} in the last {ago})"
-    return f"{detail}. {describe_full_queue(queue.full)}".strip()
+def _describe_backlog(snapshot: LatestSnapshot, row: int) -> str:
+    table = snapshot.table(Kind.QUEUE)
+    queue = table.objects[row]
+    ready = table.get_value(queue.slot, "ready")
+    size = table.get_value(queue.slot, "message_bytes")
+    full = find_reached_length_limit(decode_queue_detail(queue.detail), ready, size)
+    change = _describe_change(snapshot, queue.slot, ready)
+    return f"{format_quantity(ready, 'message')} waiting{change}. {describe_full_queue(full)}".strip()
+
+
+def _describe_change(snapshot: LatestSnapshot, slot: int, ready: float) -> str:
+    """Compare a backlog with that of about an hour ago. The period starts at the last reading with that depth."""
+    frames = snapshot.spark_frames
+    if not frames or snapshot.at_ms - frames[0].at_ms < _PAST_MS:
+        return ""
+    before = frames[0].table(Kind.QUEUE).value(slot, "ready")
+    if math.isnan(before) or before == ready:
+        return ""
+    start = next(frame for frame in reversed(frames) if frame.table(Kind.QUEUE).value(slot, "ready") == before)
+    span_s = max(60, (snapshot.at_ms - start.at_ms) / 1000)
+    ago = formats.format_duration(60 * round(span_s / 60))
+    sign = "+" if ready > before else "−"
+    return f" ({sign}{formats.format_count(abs(ready - before))} in the last {ago})"
 
 
 DETECTOR = Detector(name="consumers", label=Step.CONSUMERS.value, detect=_detect, describe=_describe)

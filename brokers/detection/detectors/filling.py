@@ -8,9 +8,10 @@ from brokers.detection.analysis.filling import CRITICAL_S, HORIZON_S, forecast_s
 from brokers.detection.analysis.findings import (
     build_queue_findings,
     describe_consumers,
+    read_consumer_metrics,
     require_analysis,
 )
-from brokers.detection.analysis.queue_groups import TROUBLES, QueueGroup, group_nearly_full_queues
+from brokers.detection.analysis.queue_groups import TROUBLES, get_consumer_state
 from brokers.detection.detector import Context, Detector, Result
 from brokers.findings.codes import Code
 from brokers.findings.finding import Finding
@@ -18,6 +19,7 @@ from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.exits.routes import get_exit_settings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.status.details import get_queue_traits
 from brokers.status.steps import Step
 from brokers.status.text.overflow import advise_on_full_queue
 
@@ -59,23 +61,20 @@ def _describe(finding: Finding, snapshot: LatestSnapshot, row: int) -> tuple[str
     full_in_s = forecast_seconds_until_full(snapshot, row)
     if full_in_s > HORIZON_S:
         return finding.title, ""
-    return _describe_nearly_full_queue(group_nearly_full_queues(snapshot, finding.vhost, [row], {row: full_in_s}))
-
-
-def _describe_nearly_full_queue(queue: QueueGroup) -> tuple[str, str]:
-    title = f"Full in {max(1, round((queue.full_in_s or 0) / 60))} min"
-    if queue.seen.consumers == 0:
+    seen = read_consumer_metrics(snapshot, row)
+    title = f"Full in {max(1, round(full_in_s / 60))} min"
+    if seen.consumers == 0:
         title = f"No consumers, {title.lower()}"
-    limit = queue.limit
-    ready = formats.format_count(queue.seen.ready)
+    limit = get_queue_traits(snapshot.table(Kind.QUEUE).objects[row]).loses_above
+    ready = formats.format_count(seen.ready)
     of = f" of {formats.format_count(limit.messages)}" if limit and limit.messages is not None else ""
     overflow = "rejects new messages" if limit and limit.refuses else "drops its oldest messages"
     detail = (
-        f"{ready}{of} messages, growing by {formats.format_count(queue.seen.growth)}/min. "
-        f"When full, the queue {overflow}."
+        f"{ready}{of} messages, growing by {formats.format_count(seen.growth)}/min. When full, the queue {overflow}."
     )
-    if queue.seen.consumers != 0 and queue.state in TROUBLES:
-        detail += f" {describe_consumers(queue)}"
+    state = get_consumer_state(snapshot, row)
+    if seen.consumers != 0 and state is not None and state in TROUBLES:
+        detail += f" {describe_consumers(snapshot, row, state)}"
     return title, detail
 
 

@@ -9,6 +9,7 @@ from brokers.alerts.models import Alert, Rule
 from brokers.detection.analysis import queue_groups
 from brokers.detection.analysis import snapshot as analysis
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.notifications.channels import services
 from brokers.notifications.channels.webhook import template
 from brokers.notifications.delivery import attempt_delivery
@@ -94,7 +95,8 @@ def test_incomplete_analysis_is_repeated_without_a_new_poll(clock, monkeypatch):
         patch.setattr(queue_groups, "group_queues_by_consumer_problem", crash)
         assert analysis.analyze_snapshot(snapshot).queues == ()
     clock.advance(30)
-    assert [group.largest for group in analysis.analyze_snapshot(snapshot).queues] == ["orders"]
+    [orders] = (queue.slot for queue in snapshot.table(Kind.QUEUE).objects if queue.name == "orders")
+    assert [group.members for group in analysis.analyze_snapshot(snapshot).queues] == [{orders}]
 
 
 def test_dead_letter_count_is_unknown_while_its_check_fails(monkeypatch):

@@ -31,8 +31,10 @@ def test_only_states_that_are_no_longer_tentative_are_warnings() -> None:
         for flag in (0, 1)
     ]
     append_snapshot(broker, {Kind.QUEUE: queues})
-    groups = analyze_snapshot(get_latest_snapshot(broker.id)).queues
-    assert {group.largest: (group.state.name, group.queues) for group in groups} == {
+    snapshot = get_latest_snapshot(broker.id)
+    names = {queue.slot: queue.name for queue in snapshot.table(Kind.QUEUE).objects}
+    groups = analyze_snapshot(snapshot).queues
+    assert {names[min(group.members)]: (group.state.name, len(group.members)) for group in groups} == {
         "STALLED-0": ("STALLED", 1),
         "STARVED-0": ("FALLING_BEHIND", 1),
         "STARVED-1": ("STARVED", 1),
