@@ -1,7 +1,7 @@
 """Summarizes the size and growth of a broker's dead-letter queues."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,26 +24,15 @@ class DeadLetters:
     - `messages`: the total number of messages, or NaN if any queue's depth is unknown.
     - `known`: the total for only the queues whose depth is known.
     - `queues`: the number of non-empty queues.
-    - `growing`: the number of queues that grew in the last `span_s` seconds.
-    - `grown`: the total number of messages by which those queues grew.
-    - `grown_by_slot`: the growth of each of those queues, by queue ID.
-    - `notices`: the IDs of those whose growth is only a trickle, or is already reported on its source.
+    - `grown_by_slot`: the growth of each queue that grew in the last `span_s` seconds, by queue ID.
     """
 
     vhost: str
     queues: int
     messages: float
     known: float = 0.0
-    growing: int = 0
-    grown: float = 0.0
     span_s: float = 0.0
     grown_by_slot: Mapping[int, float] = field(default_factory=dict)
-    notices: frozenset[int] = frozenset()
-
-    def select_growth(self, *, notices: bool) -> DeadLetters:
-        """Return a copy with only the growth that is a notice, or only the growth that is not."""
-        grown = {slot: count for slot, count in self.grown_by_slot.items() if (slot in self.notices) == notices}
-        return replace(self, growing=len(grown), grown=sum(grown.values()), grown_by_slot=grown)
 
 
 def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
@@ -77,8 +66,6 @@ def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
                 queues=int((depths > 0).sum()),
                 messages=float(depths.sum()),
                 known=float(np.nansum(depths)),
-                growing=int(is_growing.sum()),
-                grown=float(growth.sum()),
                 span_s=span_s,
                 grown_by_slot=dict(zip(growing_slots.tolist(), growth.tolist(), strict=True)),
             )

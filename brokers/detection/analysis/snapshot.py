@@ -1,12 +1,12 @@
 """Finds the unhealthy queues in a snapshot, once for all detectors and rules. Pages read the findings instead."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
-from brokers.detection.analysis.dead_letter_sources import trace_dead_letter_growth
+from brokers.detection.analysis.dead_letter_sources import DeadLetterGrowth, trace_dead_letter_growth
 from brokers.detection.analysis.failures import QueueFailure
 from brokers.detection.analysis.queue_checks import QueueChecks
 from brokers.detection.analysis.queue_groups import (
@@ -39,6 +39,7 @@ class HealthAnalysis:
     - `stuck`: the number of stuck consumers, by queue ID.
     - `failures`: the queues that are failing, looping or expiring, by queue ID.
     - `dead_letter_sources`: the IDs of the queues that recently fed a dead-letter queue, by that queue's ID.
+    - `dead_letter_notices`: the IDs of those whose growth is only a trickle, or is already reported on its source.
     - `failed`: the steps whose results are missing.
     """
 
@@ -51,6 +52,7 @@ class HealthAnalysis:
     stuck: Mapping[int, int] = field(default_factory=dict)
     failures: Mapping[int, QueueFailure] = field(default_factory=dict)
     dead_letter_sources: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
+    dead_letter_notices: frozenset[int] = frozenset()
     failed: frozenset[str] = frozenset()
     # `queues`, by the step that found them.
     groups: Mapping[Step, Sequence[QueueGroup]] = field(default_factory=dict)
@@ -94,10 +96,9 @@ def _run_steps(summary: SnapshotSummary, lost_before: Mapping[int, float], befor
     checks = QueueChecks(snapshot, lost_before, summary.held)
     groups = checks.group_unhealthy_queues(run)
     troubles = tuple(group for own in groups.values() for group in own)
-    traced = run.call(Step.DEAD_LETTERS, lambda: _trace_dead_letters(summary, troubles, before), default=None)
+    traced = run.call(Step.DEAD_LETTERS, lambda: _trace_dead_letters(summary, troubles, before), default=None) or {}
     if Step.DEAD_LETTER_SUMMARY in run.failed:
         run.failed |= {Step.DEAD_LETTERS.value}
-    dead_letters, sources = traced or (summary.dead_letters, {})
     slots = snapshot.table(Kind.QUEUE).slots
     return HealthAnalysis(
         nodes=summary.nodes,
@@ -108,27 +109,21 @@ def _run_steps(summary: SnapshotSummary, lost_before: Mapping[int, float], befor
         filling={int(slots[row]): seconds for row, seconds in checks.filling.items()},
         stuck={int(slots[row]): count for row, count in checks.stuck.items()},
         failures={int(slots[row]): failure for row, failure in checks.failures.items()},
-        dead_letters=dead_letters,
-        dead_letter_sources=sources,
+        dead_letters=summary.dead_letters,
+        dead_letter_sources={slot: growth.sources for slot, growth in traced.items() if growth.sources},
+        dead_letter_notices=frozenset(slot for slot, growth in traced.items() if not growth.needs_warning),
         failed=run.failed,
     )
 
 
 def _trace_dead_letters(
     current: SnapshotSummary, troubles: Sequence[QueueGroup], before: HealthAnalysis
-) -> tuple[tuple[DeadLetters, ...], dict[int, tuple[int, ...]]]:
-    """Return each vhost's dead-letter summary, and the sources of each growing dead-letter queue."""
-    summaries = current.dead_letters
-    grown = {slot: count for summary in summaries for slot, count in summary.grown_by_slot.items()}
+) -> dict[int, DeadLetterGrowth]:
+    grown = {slot: count for summary in current.dead_letters for slot, count in summary.grown_by_slot.items()}
     if not grown:
-        return summaries, {}
+        return {}
     reported = {slot for group in troubles if group.state is not ConsumerState.STARVED for slot in group.members}
-    traced = trace_dead_letter_growth(load_exit_history(current.snapshot), grown, reported, before.dead_letter_sources)
-    notices = frozenset(slot for slot, growth in traced.items() if not growth.needs_warning)
-    return (
-        tuple(replace(summary, notices=notices.intersection(summary.grown_by_slot)) for summary in summaries),
-        {slot: growth.sources for slot, growth in traced.items() if growth.sources},
-    )
+    return trace_dead_letter_growth(load_exit_history(current.snapshot), grown, reported, before.dead_letter_sources)
 
 
 def is_reported_as_stuck(snapshot: LatestSnapshot, slot: int, consumer: str) -> bool:

@@ -45,12 +45,14 @@ def _detect(context: Context) -> Result:
     kept = {slot for slot, own in analysis.dead_letter_sources.items() if slot in warned and unhealthy & set(own)}
     cluster = ClusterHistory(context.snapshot)
     for summary in analysis.dead_letters:
-        new = summary.grown_by_slot.keys() - summary.notices - warned
+        new = summary.grown_by_slot.keys() - analysis.dead_letter_notices - warned
         doubtful = new if new and cluster.find_failover_ms(context.snapshot.at_ms) else set()
-        vhost = replace(summary, notices=summary.notices - kept | doubtful)
+        notices = analysis.dead_letter_notices - kept | doubtful
         for severity in (Severity.WARNING, Severity.NOTICE):
-            growth = vhost.select_growth(notices=severity is Severity.NOTICE)
-            if growth.growing:
+            is_notice = severity is Severity.NOTICE
+            grown = {slot: count for slot, count in summary.grown_by_slot.items() if (slot in notices) == is_notice}
+            if grown:
+                growth = replace(summary, grown_by_slot=grown)
                 findings += _iter_findings(context.snapshot, growth, severity, analysis.dead_letter_sources)
     slots = (one.slot for one in findings if one.slot is not None and one.severity is Severity.WARNING)
     rates = {slot: get_value_with_collected(context.snapshot, Kind.QUEUE, slot, "growth") / 60 for slot in slots}
@@ -62,7 +64,8 @@ def _iter_findings(
 ) -> Iterator[Finding]:
     table = snapshot.table(Kind.QUEUE)
     span = formats.format_duration(60 * max(1, round(growth.span_s / 60)))
-    template = msgspec.structs.replace(_GROWING, severity=severity, weight=7 + math.log10(1 + growth.grown))
+    total = sum(growth.grown_by_slot.values())
+    template = msgspec.structs.replace(_GROWING, severity=severity, weight=7 + math.log10(1 + total))
     for slot, finding in build_queue_findings(snapshot, growth.grown_by_slot, template).items():
         count = growth.grown_by_slot[slot]
         names = [table.objects[row].name for row in map(table.find_row, sources.get(slot, ())) if row is not None]

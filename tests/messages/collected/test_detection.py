@@ -147,7 +147,8 @@ def test_collecting_changes_no_problem_or_alert(load, queue, start_s, has_counte
     assert collecting.get("collected_total") == plain.get("ready") + 2000
     assert load_learned_paces(collecting.broker.pk).table(Kind.QUEUE).value(collecting.slot, "away.usual") == 0
     analyses = [analyze_snapshot(get_latest_snapshot(site.broker.pk)) for site in (plain, collecting)]
-    assert analyses[1].dead_letters[0].grown == analyses[0].dead_letters[0].grown
+    grown = [sum(analysis.dead_letters[0].grown_by_slot.values()) for analysis in analyses]
+    assert grown[1] == grown[0]
     assert find_endings(collecting.broker.pk, [End("queue", "v", queue, start_ms + (start_s + 90) * 1000)]) == {}
 
 
