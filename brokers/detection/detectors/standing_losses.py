@@ -6,8 +6,8 @@ import msgspec
 
 from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
-from brokers.core.text import formats
-from brokers.core.text.wording import format_quantity, format_truncated_list
+from brokers.core.text.wording import format_quantity
+from brokers.detection.analysis.failure_text import format_names
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.expectations.standing import find_first_poll_ms, is_new_broker
 from brokers.findings.current import get_current_findings
@@ -45,7 +45,7 @@ def _detect(context: Context) -> Result:
 def _build_finding(questions: Sequence[Silence], first_poll_ms: int) -> Finding:
     largest = sorted(questions, key=lambda row: row.level or 0, reverse=True)
     places = [f"{row.name or 'the default exchange'} (vhost {row.vhost})" for row in largest if row.kind != "broker"]
-    names = format_truncated_list([formats.isolate_bidi_text(place) for place in places[:3]], len(places))
+    names = format_names(places)
     total = format_quantity(max(round(sum(row.level or 0 for row in questions)), 1), "message")
     return Finding(
         code="standing_losses",

@@ -3,8 +3,8 @@
 import msgspec
 
 from brokers.core.severity import Severity
-from brokers.core.text import formats
-from brokers.core.text.wording import format_quantity, format_truncated_list
+from brokers.core.text.wording import format_quantity
+from brokers.detection.analysis.failure_text import format_names
 from brokers.detection.analysis.findings import (
     build_queue_findings,
     require_analysis,
@@ -40,7 +40,7 @@ def _describe(finding: Finding, snapshot: LatestSnapshot, row: int) -> tuple[str
     stuck = get_queue_traits(snapshot.table(Kind.QUEUE).objects[row]).stuck
     if not stuck:
         return finding.title, ""
-    names = format_truncated_list([formats.isolate_bidi_text(name) for name in stuck[:3]], len(stuck))
+    names = format_names(stuck)
     verb = "has reached its prefetch limit and is" if len(stuck) == 1 else "are at their prefetch limit and"
     return f"{format_quantity(len(stuck), 'consumer')} stuck", f"{names} {verb} not acking."
 

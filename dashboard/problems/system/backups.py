@@ -6,7 +6,9 @@ from dataclasses import dataclass
 from django.db.models import Max, Sum
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.core.severity import Severity
 from brokers.core.text import formats
+from brokers.detection.analysis.failure_text import format_names
 from brokers.findings.finding import Finding
 from brokers.findings.system import SystemKind
 from brokers.jobs.periodic.backup_results import WARREN_DATA
@@ -16,7 +18,6 @@ from brokers.messages.store.segments import get_segments
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsCopy
 from dashboard.core.config.data_folder import COMMAND
-from dashboard.problems.system.fault import build_fault, format_names
 
 # A nightly backup is retried every half hour, so it fails only if a retry fails too.
 _RETRIED_MS = 20 * MINUTE_MS
@@ -70,7 +71,7 @@ def iter_backup_faults(now_ms: int) -> Iterator[Finding]:
     own, *nightly = list_backup_health(now_ms)
     if own.is_failing:
         last = formats.format_duration(max(0, (own.result.failing_since_ms or 0) - (own.succeeded_ms or 0)) // 1000)
-        yield build_fault(
+        yield Finding(
             kind=SystemKind.BACKUP,
             code="data",
             label=own.name,
@@ -81,9 +82,10 @@ def iter_backup_faults(now_ms: int) -> Iterator[Finding]:
             advice=f"Fix the error, then run “{COMMAND} backup” again.",
             error=own.error,
             since_ms=own.result.failing_since_ms,
+            severity=Severity.WARNING,
         )
     if failing := [backup for backup in nightly if backup.is_failing]:
-        yield build_fault(
+        yield Finding(
             kind=SystemKind.BACKUP,
             code="definitions",
             label="Definitions",
@@ -92,4 +94,5 @@ def iter_backup_faults(now_ms: int) -> Iterator[Finding]:
             advice="Check the broker and its management user. Warren retries every 30 minutes.",
             error=failing[0].error,
             since_ms=failing[0].result.failing_since_ms,
+            severity=Severity.WARNING,
         )

@@ -17,7 +17,6 @@ from brokers.jobs.periodic.models import DiskSample
 from brokers.polling.disk import ON_SERVER, REMEDY, get_disk_space
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
-from dashboard.problems.system.fault import build_fault
 
 SAMPLE_MS = 10 * MINUTE_MS
 # Space must shrink in this many periods in a row, so that one large file isn't a trend.
@@ -86,14 +85,14 @@ def read_disk_health(now_ms: int) -> DiskHealth:
 def iter_disk_faults(now_ms: int) -> Iterator[Finding]:
     disk = read_disk_health(now_ms)
     if disk.is_filling:
-        advice = "Free up disk space or shorten the retention."
-        yield build_fault(
+        yield Finding(
             kind=SystemKind.DISK,
             code=_FILLING,
             label="Data disk",
             title="Data disk is filling",
             detail=disk.summary,
-            advice=advice,
+            advice="Free up disk space or shorten the retention.",
+            severity=Severity.WARNING,
         )
     if disk.is_full:
         yield Finding(

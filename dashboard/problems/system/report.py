@@ -7,11 +7,11 @@ from django.conf import settings
 from brokers.alerts.models import Channel
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
+from brokers.detection.analysis.failure_text import format_names
 from brokers.jobs.periodic.models import FAILURE_EXPIRES_MS
 from dashboard import schedule
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.problems.system.backups import RECENT_DAYS, BackupHealth
-from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.status import SystemStatus
 from dashboard.problems.system.task_health import TaskHealth
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from brokers.alerts.models import Notification
 from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
+from brokers.detection.analysis.failure_text import format_names
 from brokers.findings.finding import Finding
 from brokers.findings.system import SystemKind
 from brokers.notifications.delivery import CHANNEL_PART, get_due_notifications
@@ -15,7 +16,6 @@ from brokers.polling.disk import get_disk_space
 from brokers.polling.models import PollState
 from dashboard import schedule
 from dashboard.core.config.data_folder import COMMAND
-from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.task_health import TaskHealth, list_task_health
 
 # The longest poll interval is five minutes.

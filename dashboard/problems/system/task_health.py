@@ -7,6 +7,7 @@ from brokers.alerts.evaluation.evaluate import EVALUATION, RULE_PART
 from brokers.alerts.models import Channel, Rule
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.core.severity import Severity
+from brokers.detection.analysis.failure_text import format_names
 from brokers.findings.finding import Finding
 from brokers.findings.system import SystemKind
 from brokers.jobs.periodic.models import TaskStatus
@@ -18,7 +19,6 @@ from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.problems.broker_problems import ESSENTIAL_PARTS
 from brokers.registry.models import Broker
 from dashboard import schedule
-from dashboard.problems.system.fault import format_names
 
 # Each rule is a separate part, but one fault in twenty rules must not page twenty times.
 RULES = "Alert rule evaluation"

@@ -5,11 +5,11 @@ from datetime import UTC, datetime, timedelta
 
 from django.db.models import F
 
+from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
 from brokers.findings.system import SystemKind
 from dashboard.accounts.models import ApiToken
 from dashboard.accounts.tokens import MCP_TOKEN_NAME
-from dashboard.problems.system.fault import build_fault
 
 _WARN_BEFORE = timedelta(days=7)
 # Long enough for a weekly pipeline.
@@ -34,11 +34,12 @@ def iter_token_faults(now_ms: int) -> Iterator[Finding]:
     for token in list_expiring_tokens(now_ms):
         name = f"{token.name} (owner: {token.user.username})"
         state = "has expired" if token.has_expired else "is about to expire"
-        yield build_fault(
+        yield Finding(
             kind=SystemKind.TOKEN,
             code=str(token.pk),
             label=name,
             title=f"API token {name} {state}",
             detail=f"Valid until {token.expires_at:%Y-%m-%d}. Last used on {token.last_used_at:%Y-%m-%d}.",
             advice="Create a new token, switch the clients to it, then revoke the old token.",
+            severity=Severity.WARNING,
         )
