@@ -4,6 +4,7 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cache
+from itertools import batched
 from typing import NamedTuple
 
 import numpy as np
@@ -73,10 +74,9 @@ def _load_objects(broker_id: int, ends: Collection[End]) -> dict[tuple[str, str,
         names[Kind.VHOST, ""].add(end.vhost)
     objects = {}
     for (kind, vhost), own in names.items():
-        wanted = list(own)
         rows = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, vhost=vhost)
-        for first in range(0, len(wanted), BATCH):
-            for row in rows.filter(name__in=wanted[first : first + BATCH]):
+        for batch in batched(own, BATCH, strict=False):
+            for row in rows.filter(name__in=batch):
                 objects[row.kind, row.vhost, row.name] = row
     return objects
 

@@ -5,7 +5,7 @@ filters the result by each user's permissions.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
@@ -42,6 +42,9 @@ class VhostHealth:
     confirm_gap: float = NAN
     return_rate: float = NAN
     drop_rate: float = NAN
+
+
+_VHOST_FIGURES = tuple(field.name for field in fields(VhostHealth) if field.default is NAN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,12 +137,6 @@ def _build_node_summary(table: LatestMetrics, row: int, short: Callable[[str], s
         short=short(node.name),
         **{name: float(table.get_metric_values(name)[row]) for name in FIGURES},
     )
-
-
-_VHOST_FIGURES = (
-    *("queues", "ready", "unacked", "publish_rate", "ack_rate", "deliver_rate"),
-    *("confirm_rate", "confirm_gap", "return_rate", "drop_rate"),
-)
 
 
 def _build_vhost_health(snapshot: LatestSnapshot, row: int) -> VhostHealth:

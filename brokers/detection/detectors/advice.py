@@ -10,6 +10,7 @@ from brokers.core.severity import Severity
 from brokers.detection.advice.fixes import build_fix_links
 from brokers.detection.advice.text import describe_advice
 from brokers.detection.analysis.queue_groups import group_rows_by_vhost
+from brokers.detection.clients.reading import get_api
 from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.findings.faults import ADVICE_PREFIX
 from brokers.findings.finding import Finding
@@ -18,8 +19,6 @@ from brokers.metrics.read import read_metrics
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.dead_letter_overrides import load_vhost_overrides
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.management.client import Management
-from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from brokers.topology.advice import Advice, AdviceItem, get_topology_advice
 from brokers.topology.clients import Client, fetch_clients
@@ -44,8 +43,8 @@ def collect_configuration_advice(context: Context) -> Result:
     now_ms = context.now_ms
     snapshot = context.snapshot
     result = Result()
-    pools, clients = get_http_clients(broker), dict[str, list[Client]]()
-    for client in fetch_clients(Management(pools.endpoint, client=pools.patient)):
+    clients: dict[str, list[Client]] = {}
+    for client in fetch_clients(get_api(broker)):
         clients.setdefault(client.vhost, []).append(client)
     queues = snapshot.table(Kind.QUEUE)
     rows, nodes = group_rows_by_vhost(snapshot, range(len(queues.objects))), len(snapshot.table(Kind.NODE).objects)
