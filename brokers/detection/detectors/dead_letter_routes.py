@@ -1,7 +1,5 @@
 """Recommends a dead-letter route for queues that would otherwise lose messages at their delivery limit."""
 
-from urllib.parse import urlencode
-
 from django.urls import reverse
 
 from brokers.core.clock import MINUTE_MS
@@ -40,7 +38,7 @@ def _needs_route(raw: bytes, version: str) -> bool:
 
 
 def _build_finding(broker_id: int, vhost: str, names: list[str]) -> Finding:
-    url = f"{reverse('pages:retry', args=[broker_id])}?{urlencode({'vhost': vhost, 'queue': names[0]})}"
+    url = reverse("pages:retry", args=[broker_id], query={"vhost": vhost, "queue": names[0]})
     return Finding(
         code="no_dead_letter_route",
         kind="vhost",

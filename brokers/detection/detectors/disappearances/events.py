@@ -3,7 +3,6 @@
 import math
 from collections.abc import Sequence
 from enum import StrEnum
-from urllib.parse import urlencode
 
 import msgspec
 from django.urls import reverse
@@ -181,5 +180,5 @@ def _link_to_backup(broker_id: int, event: Event) -> tuple[tuple[str, str], ...]
     page = ("Import definitions", reverse("pages:definitions", args=[broker_id]))
     if backup_id is None:
         return (page,)
-    download = f"{reverse('pages:definitions_export', args=[broker_id])}?{urlencode({'backup': backup_id})}"
+    download = reverse("pages:definitions_export", args=[broker_id], query={"backup": backup_id})
     return page, ("Download the last backup", download)

@@ -1,7 +1,6 @@
 """Describes an episode of loss as a finding."""
 
 import math
-from urllib.parse import urlencode
 
 from django.urls import reverse
 from msgspec.structs import replace
@@ -213,7 +212,7 @@ def _build_links(
     broker_id: int, queue: KnownObject, own: ExitSettings, reason: Reason, *, is_broken: bool
 ) -> tuple[tuple[str, str], ...]:
     def build_url(view: str, /, *args: str, **query: str) -> str:
-        return f"{reverse(f'pages:{view}', args=[broker_id, *args])}?{urlencode({'vhost': queue.vhost, **query})}"
+        return reverse(f"pages:{view}", args=[broker_id, *args], query={"vhost": queue.vhost, **query})
 
     if is_broken and own.exchange and own.lacks_exchange:
         return (("Declare the exchange…", build_url("operation", "exchange.declare", name=own.exchange, type="topic")),)
