@@ -118,9 +118,7 @@ def silence_problems(
         raise periods.SilenceError({"scope": f"Use one of these scopes: {', '.join(allowed)}."})
     periods.validate_silence(reason=reason, ends_ms=ends_ms, weekly=weekly)
     parts = _split_into_similar(problems) if scope is SilenceScope.PROBLEM else [problems]
-    return [
-        silence for part in parts for silence in _create_silences(actor, part, scope, ends_ms, reason, weekly=weekly)
-    ]
+    return [silence for part in parts for silence in _create_silences(actor, part, scope, ends_ms, reason, weekly)]
 
 
 def _create_silences(
@@ -129,8 +127,7 @@ def _create_silences(
     scope: SilenceScope,
     ends_ms: int | None,
     reason: str,
-    *,
-    weekly: WeeklyHours | None = None,
+    weekly: WeeklyHours | None,
 ) -> list[Silence]:
     first, allowed = problems[0], list_silence_scopes(problems)
     names_by_code: dict[str, list[str]] = {}

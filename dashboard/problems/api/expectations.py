@@ -3,11 +3,10 @@
 from http import HTTPStatus
 from typing import Any
 
-from django.http import Http404, HttpRequest
+from django.http import HttpRequest
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.core import clock
 from brokers.findings.silences.matching import recurs_by_default
 from brokers.findings.silences.models import Origin, Silence, Until
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
@@ -17,12 +16,12 @@ from dashboard.alerts.queries.visible_alerts import get_visible_brokers
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 from dashboard.problems.actions import expectations as acting
+from dashboard.problems.api.problems import get_problem_or_404
 from dashboard.problems.queries.expectations import (
     find_expected_finding,
     find_included_fault,
     get_expectation_or_404,
 )
-from dashboard.problems.queries.open_problems import find_problem
 from dashboard.problems.queries.silenced import list_silences
 
 router = Router(tags=["problems"])
@@ -91,11 +90,7 @@ def list_all(request: HttpRequest, query: Query[ExpectationsQuery]) -> dict[str,
 )
 def expect_problem(request: HttpRequest, broker_id: int, key: str, body: NewExpectation) -> ExpectationItem:
     """Close a detected problem until it gets worse. Requires the operator role on its vhost or broker."""
-    rights = get_api_rights(request)
-    broker = get_broker_or_404(rights, broker_id)
-    problem = find_problem(rights, broker_id, key, clock.now_ms())
-    if problem is None:
-        raise Http404("Problem not found, or you don't have access to it.")
+    problem = get_problem_or_404(request, broker_id, key)
     finding = acting.get_finding(problem)
     terms = acting.Terms(
         reason=body.reason,
@@ -104,7 +99,7 @@ def expect_problem(request: HttpRequest, broker_id: int, key: str, body: NewExpe
         included=find_included_fault(broker_id, finding),
     )
     try:
-        row = acting.mark_as_expected(get_api_actor(request), broker, finding, terms)
+        row = acting.mark_as_expected(get_api_actor(request), problem.broker, finding, terms)
     except acting.InvalidExpectationError as error:
         raise ProblemError(422, errors=error.errors) from error
     return _serialize(row)

@@ -212,7 +212,7 @@ def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAd
     For a resolved problem, the response describes its last occurrence.
     """
     rights, now = get_api_rights(request), clock.now_ms()
-    problem = _get_problem_or_404(request, broker_id, key)
+    problem = get_problem_or_404(request, broker_id, key)
     # An incident only shows among all of the broker's problems.
     listed = list_open_problems(rights, broker_id, None, now, live=True).all
     problem.incident = next((one.incident for one in listed if one.fault == problem.fault), None)
@@ -228,9 +228,7 @@ def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAd
 )
 def acknowledge_problem(request: HttpRequest, broker_id: int, key: str, body: Acknowledgement) -> ProblemItem:
     """Stop the problem's reminders and escalation. Requires the operator role on its vhost or broker."""
-    acting.acknowledge_single_problem(
-        get_api_actor(request), _get_problem_or_404(request, broker_id, key), body.comment
-    )
+    acting.acknowledge_single_problem(get_api_actor(request), get_problem_or_404(request, broker_id, key), body.comment)
     return get_problem(request, broker_id, key)
 
 
@@ -242,7 +240,7 @@ def acknowledge_problem(request: HttpRequest, broker_id: int, key: str, body: Ac
 )
 def unacknowledge_problem(request: HttpRequest, broker_id: int, key: str) -> Status[None]:
     """Resume the problem's reminders and escalation. Requires the operator role on its vhost or broker."""
-    acting.unacknowledge_problems(get_api_actor(request), [_get_problem_or_404(request, broker_id, key)])
+    acting.unacknowledge_problems(get_api_actor(request), [get_problem_or_404(request, broker_id, key)])
     return Status(HTTPStatus.NO_CONTENT, None)
 
 
@@ -253,7 +251,7 @@ def silence_problem(
     request: HttpRequest, response: HttpResponse, broker_id: int, key: str, body: ProblemSilence
 ) -> Status[SilenceItem]:
     """Hide the problem and stop its notifications. Requires the operator role on its vhost or broker."""
-    problem = _get_problem_or_404(request, broker_id, key)
+    problem = get_problem_or_404(request, broker_id, key)
     ends_ms = timestamps.parse_timestamp_field("ends", body.ends)
     try:
         [silence] = acting.silence_problems(
@@ -300,7 +298,7 @@ def _get_incident_or_404(request: HttpRequest, broker_id: int, key: str) -> list
     return select_operable_problems(rights, members) or members
 
 
-def _get_problem_or_404(request: HttpRequest, broker_id: int, key: str) -> Problem:
+def get_problem_or_404(request: HttpRequest, broker_id: int, key: str) -> Problem:
     get_broker_or_404(get_api_rights(request), broker_id)
     problem = find_problem(get_api_rights(request), broker_id, key, clock.now_ms())
     if problem is None:

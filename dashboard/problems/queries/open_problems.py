@@ -139,9 +139,9 @@ def list_open_problems(
     build, so live pages can pass `live=True` to accept a recently cached list.
     """
     key, entries = (rights.scopes, vhost or ""), _long_lists[broker_id or 0]
-    if live and (entry := entries.get(key)) and clock.monotonic() < entry[0] and entry[1] == _get_last_audit_entry_id():
+    if live and (entry := entries.get(key)) and clock.monotonic() < entry[0] and entry[1] == _LAST_ACTION.read():
         return entry[2]
-    began, last_action = time.thread_time(), _get_last_audit_entry_id()
+    began, last_action = time.thread_time(), _LAST_ACTION.read()
     problems = _load_open_problems(rights, broker_id, ProblemSelection(vhost or ""), now_ms)
     problems = replace(problems, system=list_open_system_problems(rights))
     took_s, now = time.thread_time() - began, clock.monotonic()
@@ -264,11 +264,6 @@ def _iter_unreported_problems(listed: BrokerProblems, broker: Broker) -> Iterato
                 problem.status = ProblemStatus.ACKNOWLEDGED
         if fault.code != Code.PUBLISHERS_BLOCKED:
             yield problem
-
-
-def _get_last_audit_entry_id() -> int | None:
-    last: int | None = _LAST_ACTION.read()
-    return last
 
 
 def _build_resolved_problem(broker: Broker, fault: ProblemIdentity, stored: StoredProblem) -> Problem:

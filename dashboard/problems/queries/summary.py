@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
-from brokers.core.units.plurals import pluralize
 from brokers.detection.after_poll import DETECTION_PART
 from brokers.polling.state import Condition
 from brokers.problems.problem import Problem, ProblemStatus
@@ -38,7 +37,7 @@ def format_severity_counts(problems: Iterable[Problem | SystemProblemRow]) -> st
 def format_silenced_count(problems: Iterable[Problem]) -> str:
     """Return text such as `2 silenced problems`, or an empty string if there are none."""
     count = sum(problem.status is ProblemStatus.SILENCED for problem in problems)
-    return f"{formats.format_count(count)} silenced {pluralize('problem', count)}" if count else ""
+    return format_quantity(count, "silenced problem") if count else ""
 
 
 def format_problem_headline(problems: OpenProblems) -> str:
