@@ -7,9 +7,13 @@ filters the result by each user's permissions.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, fields
 
+import numpy as np
+
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
 from brokers.jobs.periodic.parts import PartRun
+from brokers.messages.models import QueueHold
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -17,8 +21,8 @@ from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.status.dead_letters import DeadLetters, summarize_dead_letters
 from brokers.status.details import decode_object_detail
 from brokers.status.nodes import FIGURES, NodeHealth, build_node_name_shortener
-from brokers.status.own_reads import find_queues_being_read_by_warren
 from brokers.status.steps import Step
+from brokers.status.stuck_consumers import find_stuck_consumers_per_queue
 
 NAN = float("nan")
 # An incomplete result is computed again after this time, even without a new poll.
@@ -97,7 +101,7 @@ def _build_summary(snapshot: LatestSnapshot) -> SnapshotSummary:
     run = PartRun(snapshot.broker_id)
     queues = snapshot.table(Kind.QUEUE)
     vhosts = snapshot.table(Kind.VHOST).objects
-    held = run.collect(Step.OWN_READS, lambda: find_queues_being_read_by_warren(snapshot))
+    held = run.collect(Step.OWN_READS, lambda: _find_queues_being_read_by_warren(snapshot))
     nodes = run.collect(Step.NODE_SUMMARY, lambda: _build_node_summaries(snapshot.table(Kind.NODE)))
     measured = run.collect(
         Step.VHOST_SUMMARY, lambda: [_build_vhost_health(snapshot, row) for row in range(len(vhosts))]
@@ -117,6 +121,22 @@ def _build_summary(snapshot: LatestSnapshot) -> SnapshotSummary:
         held=frozenset(int(queues.slots[row]) for row in held),
         failed=run.failed,
     )
+
+
+def _find_queues_being_read_by_warren(snapshot: LatestSnapshot) -> frozenset[int]:
+    """Find the queues that only appear stalled or stuck because Warren itself is reading their messages.
+
+    Return their row numbers in the snapshot's queue table.
+    """
+    table = snapshot.table(Kind.QUEUE)
+    stalled = np.flatnonzero(table.get_metric_values("consumer_state") == ConsumerState.STALLED).tolist()
+    consumers = table.get_metric_values("consumers")
+    rows = [row for row in {*stalled, *find_stuck_consumers_per_queue(snapshot)} if consumers[row] <= 1]
+    if not rows:
+        return frozenset()
+    holds = QueueHold.objects.filter(broker_id=snapshot.broker_id, claimed_until_ms__gt=snapshot.at_ms)
+    held = set(holds.values_list("vhost", "queue"))
+    return frozenset(row for row in rows if (table.objects[row].vhost, table.objects[row].name) in held)
 
 
 def _build_node_summaries(table: LatestMetrics) -> tuple[NodeHealth, ...]:

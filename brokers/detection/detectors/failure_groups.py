@@ -15,15 +15,17 @@ from brokers.core.text import formats
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.core.text.wording import format_quantity
 from brokers.detection.detector import Context, Detector, Result
-from brokers.detection.failures.source_queues import find_source_queue
 from brokers.findings.faults import FAILURE_PREFIX, parse_failure_group_id
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.messages.content.grouping import VERSION
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.index.group_rows import find_scanned_group
-from brokers.messages.index.store import get_usable_scans
+from brokers.messages.index.index import load_summary
+from brokers.messages.index.store import ScanUnavailableError, get_usable_scans
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup, ScanKind
+from brokers.metrics.series.metrics import Kind
+from brokers.registry.models import BrokerObject
 from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
 
 NEW_DAYS = 7
@@ -85,7 +87,7 @@ def _clear_outdated_states(scope: Q, now_ms: int) -> None:
 
 def _build_finding(group: FailureGroup, known_source: str, since_ms: int | None) -> Finding:
     scanned = find_scanned_group(group.pk)
-    source = find_source_queue(scanned) if scanned else None
+    source = _find_source_queue(scanned) if scanned else None
     if source is None:
         source = known_source
     count = format_quantity(scanned.count, "message") if scanned and scanned.count else "Messages"
@@ -106,6 +108,18 @@ def _build_finding(group: FailureGroup, known_source: str, since_ms: int | None)
         since_ms=since_ms,
         delay_ms=0,
     )
+
+
+def _find_source_queue(scanned: ScanGroup) -> str | None:
+    """Return the queue in which the messages failed, "" if it is unknown, or None if the scan can't be read."""
+    scan = scanned.scan
+    try:
+        name = load_summary(scan, scanned).source_queue
+    except ScanUnavailableError:
+        return None
+    # A name that the broker doesn't have is only message text.
+    queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
+    return name if name and "\0" not in name and queues.filter(name=name).exists() else ""
 
 
 def _build_links(group: FailureGroup) -> tuple[tuple[str, str], ...]:

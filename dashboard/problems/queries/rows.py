@@ -5,6 +5,9 @@ Formatting is slow because it reads metrics and their history, so pass only the 
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from urllib.parse import parse_qs, urlsplit
+
+from django.urls import reverse
 
 from brokers.alerts.models import Alert
 from brokers.alerts.rules.built_in import GENERIC_NOTES
@@ -35,7 +38,6 @@ from dashboard.problems.queries.failures import FailureReader
 from dashboard.problems.queries.filters import is_incident_cause, is_queue_incident
 from dashboard.problems.queries.grants import can_acknowledge_and_silence
 from dashboard.problems.queries.groups import describe_incident, select_operable_problems, summarize_group
-from dashboard.problems.queries.risk_actions import apply_risk_actions
 from dashboard.problems.queries.row import ProblemRow
 
 
@@ -78,7 +80,7 @@ def _build_single_rows(
         occurrence = occurrences.get(problem.stored.id) if problem.stored else None
         row = _build_row(rights, by_id[problem.broker.pk], problem, occurrence, owners, now_ms)
         if problem.source == Source.PERMISSIONS:
-            row = apply_risk_actions(rights, row)
+            row = _apply_risk_actions(rights, row)
         if muted := next((mutes[alert.id] for alert in problem.notifying if alert.id in mutes), ""):
             row = replace(row, muted=muted)
         rows.append(row)
@@ -159,6 +161,29 @@ def _build_row(
         # A wider silence is ended on the Silenced tab, where its extent is visible.
         may_end_silence=may_operate and _can_end_silence_here(rights, problem.silence),
     )
+
+
+def _apply_risk_actions(rights: Rights, row: ProblemRow) -> ProblemRow:
+    """Give a permission risk the actions that the user has under Access. See templates/access/finding.html."""
+    fault = row.problem.fault
+    found = row.problem.finding.links if row.problem.finding else ()
+    urls = {name: reverse(f"pages:access_{name}", args=[fault.broker_id]) for name in ("accept", "edit", "close")}
+    accept_url = next((url for _, url in found if url.startswith(urls["accept"])), "")
+    if not accept_url:
+        return row
+    is_admin = rights.has_role(Role.ADMINISTRATOR, fault.broker_id)
+    is_allowed = {
+        urls["accept"]: False,
+        urls["edit"]: is_admin,
+        urls["close"]: rights.has_permission(Permission.CLOSE, fault.broker_id, fault.vhost),
+    }
+    links = [(label, url) for label, url in found if is_allowed.get(urlsplit(url).path, True)]
+    if is_admin and parse_qs(urlsplit(accept_url).query)["code"] == ["no_access"]:
+        query = {"operation": "set_permissions", "user": fault.name}
+        links.insert(0, ("Set permissions…", reverse("pages:access_edit", args=[fault.broker_id], query=query)))
+    row = replace(row, links=() if row.is_broker_down else tuple(links))
+    # A risk that notifies is silenced like any other problem.
+    return replace(row, risk_url=accept_url if is_admin else "") if row.problem.is_recommendation else row
 
 
 def _is_outdated(facts: VisibleBrokerState, problem: Problem) -> bool:
