@@ -1,7 +1,4 @@
-"""Gives each problem an identity, which is used to merge duplicate reports.
-
-For example, a health check and an alert about the same problem are shown as one problem.
-"""
+"""Gives each problem an identity, so that a health check and an alert about the same fault are one problem."""
 
 import hashlib
 from collections.abc import Sequence
@@ -126,10 +123,7 @@ def get_problem_code_for_alert_rule(kind: str, metric: str, direction: str) -> s
 
 
 def build_problem_code_for_permission_issue(identity: Sequence[str]) -> str:
-    """Return the problem code for an issue with a broker's permissions.
-
-    The code contains a hash of `identity`, the values that distinguish this issue from others.
-    """
+    """Return a code with a hash of `identity`, the values that distinguish this issue from others."""
     return FINDING_PREFIX + hashlib.sha256("\0".join(identity).encode(errors="replace")).hexdigest()[:32]
 
 

@@ -24,8 +24,6 @@ UNACKNOWLEDGED: dict[str, object] = {
 
 @dataclass(frozen=True, slots=True)
 class Acknowledgment:
-    """When and by whom a problem was acknowledged."""
-
     at_ms: int
     by: str
     comment: str

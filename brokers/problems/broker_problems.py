@@ -221,9 +221,6 @@ def assign_owners(problems: list[Problem], get_owners: Callable[[], Owners] = lo
 
 
 def get_problem_sort_key(problem: Problem) -> tuple[int, float, ProblemIdentity]:
-    """Return a key that sorts the most severe and most important problems first.
-
-    The key ignores the status, so that a problem doesn't move in the list when it is acknowledged.
-    """
+    """Sort the worst problems first. The status is ignored, so that acknowledging a problem doesn't move it."""
     weight = problem.finding.weight if problem.finding else 1 if problem.alerts else 0
     return RANKS[problem.severity], -weight, problem.fault

@@ -15,11 +15,7 @@ def get_problem_url(fault: ProblemIdentity) -> str:
 
 
 def get_alerts_url(alerts: Sequence[Alert]) -> str:
-    """Return the URL of the page that shows the given alerts.
-
-    A single alert links to its problem page, and several alerts link to the problem list. The alerts must all belong to
-    the same rule and broker.
-    """
+    """Link to the problem page of one alert, or to the list for several alerts of the same rule and broker."""
     first = alerts[0]
     if len(alerts) == 1:
         return get_problem_url(get_problem_identity_for_alert(first))

@@ -82,10 +82,7 @@ def set_severity_and_status(problem: Problem) -> None:
 
 
 def _determine_status_from_alerts(problem: Problem) -> tuple[Sequence[AlertReport], ProblemStatus]:
-    """Return the alerts that determine a problem's status, together with that status.
-
-    The most urgent alerts decide. From most to least urgent, the statuses are open, suppressed, silenced and pending.
-    """
+    """Return the most urgent alerts and their status: open, or else suppressed, silenced or pending, in this order."""
     firing = [alert for alert in problem.alerts if not alert.is_pending]
     if not firing:
         return problem.alerts, ProblemStatus.PENDING

@@ -42,10 +42,7 @@ ACTIVE = frozenset({ProblemStatus.OPEN, ProblemStatus.ACKNOWLEDGED})
 
 
 class AlertReport(NamedTuple):
-    """An open alert about a problem.
-
-    If all of the alert's channels were notified about its cause instead, `cause` is the title of that cause.
-    """
+    """An open alert. If all of its channels were notified about its cause instead, `cause` is that cause's title."""
 
     id: int
     rule: Rule
@@ -63,7 +60,6 @@ class AlertReport(NamedTuple):
 
     @property
     def is_pending(self) -> bool:
-        """Whether the alert has yet to fire."""
         return self.state == AlertPhase.PENDING
 
 
@@ -108,10 +104,7 @@ class Incident(NamedTuple):
 
 @dataclass(slots=True)
 class Problem:
-    """A problem, which may have been detected by several health checks and alerts.
-
-    The most severe check or alert determines the problem's severity and title.
-    """
+    """A fault that several health checks and alerts may report. The most severe one sets the severity and title."""
 
     fault: ProblemIdentity
     broker: Broker
@@ -237,15 +230,11 @@ class Problem:
 
     @property
     def failed_health_check(self) -> Code | None:
-        """The health check that failed, if any."""
         return _CODES.get(self.finding.code) if self.finding else None
 
     @property
     def sources(self) -> list[Source]:
-        """The sources that detected this problem, such as a health check or an alert.
-
-        The source that reported the highest severity comes first.
-        """
+        """The sources that detected this problem, starting with the one that reported the highest severity."""
         others = [get_source(self.finding)] if self.finding else []
         others += [Source.ALERT] if self.alerts else []
         return list(dict.fromkeys([Source(self.source), *others]))

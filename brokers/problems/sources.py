@@ -31,10 +31,7 @@ _ALERT_COLUMNS = "kind", "vhost", "object", "id", "rule_id", "slot", "state", "s
 
 @dataclass(frozen=True, slots=True)
 class ProblemSelection:
-    """A filter that narrows the problem list to one vhost or one object.
-
-    An empty filter matches all problems. A vhost filter also matches problems that affect the whole broker.
-    """
+    """Selects all problems, those of one object, or those of one vhost and of the whole broker."""
 
     vhost: str = ""
     kind: str = ""

@@ -103,7 +103,6 @@ def _describe_alert(facts: BrokerFacts, problem: Problem, alert: AlertReport, kn
 
 
 def get_problem_object_name(facts: BrokerFacts, problem: Problem) -> str:
-    """Return the name to show for a problem's object."""
     fault = problem.fault
     if fault.kind == Kind.NODE:
         return build_node_name_shortener([fault.name, *(node.name for node in facts.nodes)])(fault.name)
@@ -117,7 +116,6 @@ def get_problem_object_name(facts: BrokerFacts, problem: Problem) -> str:
 
 
 def get_problem_object_url(problem: Problem, *, sees_nodes: bool = True) -> str:
-    """Return the URL of the page for the object that a problem affects."""
     broker_id, kind, vhost, name, _ = problem.fault
     match kind:
         case "queue" if problem.fault.is_failure_group:

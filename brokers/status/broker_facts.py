@@ -69,7 +69,6 @@ class BrokerFacts:
 
     @property
     def has_fresh_data(self) -> bool:
-        """Whether the broker's metrics are current."""
         return self.condition in {Condition.LIVE, Condition.LATE} and not self.outdated
 
     @property
@@ -79,7 +78,6 @@ class BrokerFacts:
 
     @property
     def running_node_count(self) -> int:
-        """The number of nodes that are known to be running."""
         return sum(node.running == 1 for node in self.nodes)
 
     def describe_poll_failure(self) -> str:

@@ -76,10 +76,7 @@ def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
 def _compute_recent_queue_growth(
     snapshot: LatestSnapshot, rows: NDArray[np.intp], now: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], float]:
-    """Return how much each queue has grown recently, and the number of seconds that this covers.
-
-    Growth is a number of messages, and is 0 if unknown.
-    """
+    """Return each queue's recent growth in messages (0 if unknown), and the seconds that this covers."""
     past = [frame for frame in snapshot.spark_frames if frame.at_ms <= snapshot.at_ms - _LEAST_MS]
     if not past or not len(rows):
         return np.zeros(len(rows)), 0.0

@@ -19,20 +19,15 @@ _ADDRESS = re.compile(r"@(\d+(\.\d+){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)\Z")
 
 @dataclass(frozen=True, slots=True)
 class QueueTraits:
-    """The properties of a queue that affect its health checks.
-
-    - `holds_dead_letters`: whether the queue is a dead-letter queue.
-    - `needs_consumer`: whether the queue is expected to have consumers.
-    - `loses_above`: the length limit above which messages are lost. None if there is no limit, or if the excess
-      messages are dead-lettered.
-    - `broken`: whether the queue is down or has lost its quorum.
-    - `paused`: whether delivery from the queue was paused on purpose.
-    """
+    """The properties of a queue that affect its health checks."""
 
     holds_dead_letters: bool
     needs_consumer: bool
+    # None if there is no limit, or if the excess messages are dead-lettered.
     loses_above: LengthLimit | None
+    # The queue is down or has lost its quorum.
     broken: bool
+    # Delivery was paused on purpose.
     paused: bool = False
     stream: bool = False
     super_stream: str = ""
@@ -45,10 +40,6 @@ class QueueTraits:
 
 
 def get_queue_traits(queue: KnownObject) -> QueueTraits:
-    """Return the properties of a queue that affect its health checks.
-
-    Queues with identical definitions share one cached result.
-    """
     return _decode_traits(queue.detail)
 
 

@@ -37,10 +37,7 @@ def is_same_cluster(cluster: Cluster, other: Cluster) -> bool:
 
 
 def find_duplicate_brokers(clusters: Sequence[tuple[int, Cluster]]) -> dict[int, int]:
-    """Find the brokers that point to the same cluster as an earlier broker in the list.
-
-    Return a mapping from the duplicate's ID to the earlier broker's ID.
-    """
+    """Map the ID of each broker that has the same cluster as an earlier one in the list to that one's ID."""
     firsts: list[tuple[int, Cluster]] = []
     first_of: dict[int, int] = {}
     for broker_id, cluster in clusters:

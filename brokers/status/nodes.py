@@ -21,9 +21,9 @@ MAINTENANCE_MINUTES = 15
 
 @dataclass(frozen=True, slots=True)
 class NodeHealth:
-    """The metrics of one node.
+    """A node's metrics, NaN if unknown. Sizes are bytes, uptime is seconds, and an active alarm is 1.
 
-    Sizes are in bytes and uptime is in seconds. An alarm is 1 if active and 0 otherwise. Unknown values are NaN.
+    A `*_share` is the fraction of a limit that is in use, or None if unknown.
     """
 
     slot: int
@@ -58,32 +58,25 @@ class NodeHealth:
 
     @property
     def memory_share(self) -> float | None:
-        """The fraction of the memory limit in use, or None if unknown."""
         return _compute_ratio(self.memory_used, self.memory_limit)
 
     @property
     def disk_share(self) -> float | None:
-        """How close the node is to a disk alarm, from 0 to 1, or None if unknown.
-
-        The value is `disk_limit / disk_free`, so it rises as the disk fills up.
-        """
+        """How close the node is to a disk alarm: `disk_limit / disk_free`, from 0 to 1."""
         return (
             None if math.isnan(self.disk_free) else _compute_ratio(min(self.disk_limit, self.disk_free), self.disk_free)
         )
 
     @property
     def fd_share(self) -> float | None:
-        """The fraction of file descriptors in use, or None if unknown."""
         return _compute_ratio(self.fd_used, self.fd_limit)
 
     @property
     def processes_share(self) -> float | None:
-        """The fraction of the Erlang process limit in use, or None if unknown."""
         return _compute_ratio(self.processes_used, self.processes_limit)
 
     @property
     def is_disk_space_low(self) -> bool:
-        """Whether free disk space is nearly low enough to trigger a disk alarm."""
         return self.disk_limit > 0 and self.disk_free < self.disk_limit * DISK_NEAR
 
 
@@ -92,11 +85,7 @@ FIGURES = tuple(field.name for field in fields(NodeHealth) if field.default is N
 
 
 def detect_leader_imbalance(nodes: Sequence[NodeHealth]) -> tuple[float, ...]:
-    """Check whether queue leaders are spread unevenly across the running nodes.
-
-    If any node has less than half the average number of leaders, return the leader count of every running node.
-    Otherwise, return an empty tuple. Clusters with fewer than 50 queues always count as balanced.
-    """
+    """Return the running nodes' leader counts if they total 50 or more, and one is below half the average."""
     counts = tuple(node.leaders for node in nodes if node.running == 1 and not math.isnan(node.leaders))
     if len(counts) < 2 or sum(counts) < 50 or min(counts) * len(counts) * 2 >= sum(counts):
         return ()
@@ -104,10 +93,7 @@ def detect_leader_imbalance(nodes: Sequence[NodeHealth]) -> tuple[float, ...]:
 
 
 def build_node_name_shortener(names: Iterable[str]) -> Callable[[str], str]:
-    """Return a function that shortens node names while keeping them unique.
-
-    `rabbit@one` becomes `one`, unless another node runs on the same host.
-    """
+    """Return a function that shortens `rabbit@one` to `one`, unless another node runs on the same host."""
     nodes = set(names)
     shared = Counter(_extract_host(name) for name in nodes)
     return lambda name: name if shared[_extract_host(name)] > (name in nodes) else _extract_host(name)
@@ -124,10 +110,7 @@ def _compute_ratio(part: float, total: float) -> float | None:
 
 
 def get_severity_for_resource_usage(share: float | None) -> Severity | None:
-    """Return the severity for a resource's usage, given as a fraction of its limit.
-
-    Return None if the usage is low or unknown.
-    """
+    """Return the severity for using a fraction of a limit, or None if the usage is low or unknown."""
     if share is None or share < NEAR:
         return None
     return Severity.CRITICAL if share >= AT_THE_LIMIT else Severity.WARNING

@@ -13,26 +13,19 @@ _NEARLY, _WITH_HEADERS = 0.95, 0.5
 
 @dataclass(frozen=True, slots=True)
 class LengthLimit:
-    """A queue's length limit and overflow behavior.
-
-    - `messages` is the maximum number of messages, or None for no limit.
-    - `size` is the maximum size in bytes, or None for no limit.
-    - `refuses` is true if a full queue rejects new messages instead of dropping the oldest.
-    - `dead_letters` is true if overflowing messages are dead-lettered.
-    - `headers` is true if message headers may count toward the size limit.
-    """
+    """A queue's maximum number of `messages` and `size` in bytes, each None for no limit, and its overflow behavior."""
 
     messages: int | None
+    # A full queue rejects new messages instead of dropping the oldest.
     refuses: bool
+    # Overflowing messages are dead-lettered.
     dead_letters: bool
     size: int | None = None
+    # Message headers may count toward `size`.
     headers: bool = False
 
     def is_byte_limit_reached(self, size: float) -> bool:
-        """Return whether message bodies totaling `size` bytes reach the queue's byte limit.
-
-        Return False if `size` is NaN.
-        """
+        """Return whether message bodies totaling `size` bytes reach the byte limit, or False for NaN."""
         return self.size is not None and size >= self.size * (_WITH_HEADERS if self.headers else _NEARLY)
 
 

@@ -124,10 +124,7 @@ def _build_summary(snapshot: LatestSnapshot) -> SnapshotSummary:
 
 
 def _find_queues_being_read_by_warren(snapshot: LatestSnapshot) -> frozenset[int]:
-    """Find the queues that only appear stalled or stuck because Warren itself is reading their messages.
-
-    Return their row numbers in the snapshot's queue table.
-    """
+    """Return the rows of the queues that appear stalled or stuck only because Warren is reading their messages."""
     table = snapshot.table(Kind.QUEUE)
     stalled = np.flatnonzero(table.get_metric_values("consumer_state") == ConsumerState.STALLED).tolist()
     consumers = table.get_metric_values("consumers")

@@ -17,11 +17,7 @@ _LONG_DURATIONS = {"1440": "1 d", "10080": "7 d", "43200": "30 d", "129600": "90
 
 
 class AcknowledgeForm(Form):
-    """The form for acknowledging a problem.
-
-    The fields `severity` and `until` describe the problem as the user saw it. They keep the acknowledgment from
-    covering a problem that has since become worse or recurred.
-    """
+    """`severity` and `until` describe what the user saw, so that a worse or later problem isn't acknowledged."""
 
     comment = fields.Text("Comment", max_length=2000, attrs={"autofocus": True})
     severity = fields.Choice(choices=[("", ""), *((severity.value, severity.value) for severity in Severity)])
@@ -29,10 +25,7 @@ class AcknowledgeForm(Form):
 
 
 class SilenceProblemForm(SilencePeriodForm):
-    """The form for silencing a problem. `ExpectForm` has the fields for "Until it gets worse".
-
-    The user can widen the silence to cover the whole object, vhost or broker that has the problem.
-    """
+    """Silences a problem, or its whole object, vhost or broker. `ExpectForm` handles "Until it gets worse"."""
 
     scope = fields.Choice(choices=acting.SilenceScope.choices, required=True, initial=acting.SilenceScope.PROBLEM.value)
 

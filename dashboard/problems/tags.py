@@ -17,7 +17,6 @@ register = template.Library()
 
 @register.inclusion_tag("problems/of_object.html", takes_context=True)
 def problems_of(context: template.Context, broker_id: int, kind: str, name: str, vhost: str = "") -> dict[str, Any]:
-    """Render the list of an object's problems."""
     request, now_ms = context["request"], clock.now_ms()
     problems = list_problems_for_object(get_request_rights(request), broker_id, kind, vhost, name, now_ms)
     rows = build_problem_rows(

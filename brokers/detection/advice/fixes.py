@@ -14,12 +14,10 @@ from brokers.topology.reading import Topology
 
 
 def _can_limit_queue_length_safely(topology: Topology, queue: str) -> bool:
-    """Return whether a policy can limit a queue's length without losing messages.
+    """Return whether a policy that rejects new messages when the queue is full would lose none.
 
-    The suggested policy rejects new messages when the queue is full. That is unsafe in two cases:
-
-    - The queue has an `x-overflow` argument, which would override the policy.
-    - The queue has a dead-letter exchange, so messages returning from a retry queue could be rejected and lost.
+    An `x-overflow` argument would override the policy. With a dead-letter exchange, messages that return from a retry
+    queue could be rejected and lost.
     """
     return (
         "x-overflow" not in topology.queues[queue].declared_arguments
@@ -28,10 +26,7 @@ def _can_limit_queue_length_safely(topology: Topology, queue: str) -> bool:
 
 
 def build_fix_links(broker_id: int, vhost: str, topology: Topology, advised: AdviceItem) -> Iterator[tuple[str, str]]:
-    """Yield a (label, URL) link for each way to apply a configuration recommendation.
-
-    A label ends in an ellipsis if its link opens a dialog.
-    """
+    """Yield the label and URL of each way to apply a recommendation. A label with an ellipsis opens a dialog."""
 
     def build_page_url(view: str, /, *args: str, **query: object) -> str:
         return f"{reverse(f'pages:{view}', args=[broker_id, *args])}?{urlencode({'vhost': vhost, **query}, doseq=True)}"

@@ -19,11 +19,7 @@ CRITICAL_S = 10 * 60
 
 
 def estimate_seconds_until_full(limit: LengthLimit, ready: float, size: float, growth_per_minute: float) -> float:
-    """Estimate the seconds until a queue reaches its length limit.
-
-    Return infinity if the queue is already full or is not growing. `size` is the total size of the message bodies in
-    bytes, or NaN if unknown.
-    """
+    """Return infinity if the queue is full or isn't growing. `size` is that of its bodies in bytes, or NaN."""
     capacity = math.inf if limit.messages is None else float(limit.messages)
     if limit.size is not None and size > 0:
         capacity = min(capacity, ready * limit.size / size)
@@ -43,10 +39,9 @@ def forecast_seconds_until_full(snapshot: LatestSnapshot, row: int) -> float:
 
 
 def find_nearly_full_queues(snapshot: LatestSnapshot, intended: Collection[tuple[str, str]] = ()) -> dict[int, float]:
-    """Find the queues that will be full and start losing messages within `HORIZON_S` seconds.
+    """Return the seconds until each queue is full and loses messages, by row, if that is within `HORIZON_S`.
 
-    Return a mapping from each queue's row in the snapshot to the seconds until it is full. Queues that dead-letter
-    their overflow are skipped. So are temporary queues and those in `intended`, which drop messages on purpose.
+    Temporary queues and those in `intended` are skipped, because they drop messages on purpose.
     """
     table = snapshot.table(Kind.QUEUE)
     ready = table.get_metric_values("ready")

@@ -33,11 +33,9 @@ _BEAT_MS = 6_000
 
 
 def compute_loss_rates(snapshot: LatestSnapshot, before: Mapping[int, float] | None = None) -> dict[int, float]:
-    """Return how many messages each full queue loses per second, keyed by its row in the snapshot.
+    """Return how many messages each full queue loses per second, by row. Dead-lettered overflow is no loss.
 
-    Queues that dead-letter their overflow are skipped.
-    If a queue's loss can't be measured right now, its previous rate is taken from `before`. Without a previous rate,
-    the queue is omitted.
+    A loss that can't be measured now keeps its rate from `before`, or is omitted if it has none.
     """
     table = snapshot.table(Kind.QUEUE)
     ready, size = table.get_metric_values("ready"), table.get_metric_values("message_bytes")
@@ -159,10 +157,7 @@ def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Fl
 
 
 def _estimate_loss_from_rates(snapshot: LatestSnapshot, table: LatestMetrics, rows: Rows) -> Floats:
-    """Estimate how many messages each queue loses per second, from its publish and delivery rates.
-
-    This is the fallback when there is too little history to use the message counters.
-    """
+    """Estimate each queue's loss per second from its rates, if there is too little history to use the counters."""
     delivered, again = table.get_metric_values("deliver_rate")[rows], table.get_metric_values("redeliver_rate")[rows]
     alone = table.get_metric_values("consumers")[rows] == 0
     taken = np.where(alone, np.nan_to_num(delivered), delivered) - np.nan_to_num(again)

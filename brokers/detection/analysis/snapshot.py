@@ -32,27 +32,24 @@ from brokers.status.summary import (
 
 @dataclass(frozen=True, slots=True)
 class HealthAnalysis:
-    """The health of a broker's nodes, vhosts and queues in one snapshot.
-
-    - `lost`: the number of messages lost per second, by queue ID.
-    - `filling`: the number of seconds until the queue is full, by queue ID.
-    - `stuck`: the number of stuck consumers, by queue ID.
-    - `failures`: the queues that are failing, looping or expiring, by queue ID.
-    - `dead_letter_sources`: the IDs of the queues that recently fed a dead-letter queue, by that queue's ID.
-    - `dead_letter_notices`: the IDs of those whose growth is only a trickle, or is already reported on its source.
-    - `failed`: the steps whose results are missing.
-    """
+    """The health of a broker's nodes, vhosts and queues in one snapshot. Every `int` key is a queue ID."""
 
     nodes: tuple[NodeHealth, ...] = ()
     vhosts: tuple[VhostHealth, ...] = ()
     queues: tuple[QueueGroup, ...] = ()
     dead_letters: tuple[DeadLetters, ...] = ()
+    # The messages lost per second.
     lost: Mapping[int, float] = field(default_factory=dict)
+    # The seconds until the queue is full.
     filling: Mapping[int, float] = field(default_factory=dict)
+    # The number of stuck consumers.
     stuck: Mapping[int, int] = field(default_factory=dict)
     failures: Mapping[int, QueueFailure] = field(default_factory=dict)
+    # The IDs of the queues that recently fed a dead-letter queue.
     dead_letter_sources: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
+    # The dead-letter queues whose growth is only a trickle, or is already reported on its source.
     dead_letter_notices: frozenset[int] = frozenset()
+    # The steps whose results are missing.
     failed: frozenset[str] = frozenset()
     # `queues`, by the step that found them.
     groups: Mapping[Step, Sequence[QueueGroup]] = field(default_factory=dict)

@@ -58,10 +58,7 @@ _TITLES = {
 
 
 def find_permission_problems(context: Context) -> Result:
-    """Return a broker's security findings, including accepted risks.
-
-    An accepted risk is only hidden from display, so it reappears as soon as its acceptance expires.
-    """
+    """Accepted risks are included and only hidden from display, so they reappear as soon as the acceptance expires."""
     broker = context.broker
     index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
     findings = merge_usage_findings(index, compute_all_security_findings(index))

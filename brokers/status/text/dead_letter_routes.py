@@ -30,14 +30,11 @@ ANY_KEY = "#"
 
 @dataclass(frozen=True, slots=True)
 class LabelWithTooltip:
-    """A short label and the full text for its tooltip."""
-
     short: str
     full: str
 
 
 def describe_dead_letter_reasons(possible: Sequence[Reason]) -> str:
-    """Describe the possible reasons why messages arrive in a dead-letter queue."""
     if not possible:
         return ""
     causes = join_as_english_list([_REASONS[reason] for reason in possible], "or")
@@ -45,7 +42,6 @@ def describe_dead_letter_reasons(possible: Sequence[Reason]) -> str:
 
 
 def describe_source_queues(detail: QueueDetail) -> LabelWithTooltip:
-    """Describe which queues dead-letter to this queue."""
     names, number = detail.dead_letters_of, detail.dead_letter_sources
     if names:
         first = ", ".join(names[:_SOURCES_NAMED])
@@ -77,10 +73,7 @@ def describe_dlq_misconfiguration(fault: DeadLetterProblem) -> LabelWithTooltip:
 
 
 def describe_routing_problem(fault: DeadLetterProblem, set_by: str) -> str:
-    """Describe a problem with a queue's dead-letter routing.
-
-    `set_by` is a phrase that says where the dead-letter exchange is configured: in a queue argument or in a policy.
-    """
+    """`set_by` is a phrase that names the queue argument or policy that sets the dead-letter exchange."""
     exchange = f"the exchange {formats.isolate_bidi_text(fault.exchange)}" if fault.exchange else "the default exchange"
     by = f" ({set_by})" if set_by else ""
     lost = "stay in the queue" if fault.kept else "are lost"

@@ -7,10 +7,7 @@ from brokers.status.queue_capacity import LengthLimit
 
 
 def describe_full_queue(limit: LengthLimit | None) -> str:
-    """Describe what a full queue is doing with its messages.
-
-    `limit` is the length limit that the queue has reached. If it is None, return an empty string.
-    """
+    """Describe what a queue does at the `limit` that it has reached. Return "" for None."""
     if limit is None:
         return ""
     if limit.refuses:

@@ -51,10 +51,7 @@ _SHORT_MINUTES = (10, 30)
 
 
 def compute_chart_window(since_ms: int, ended_ms: int | None, now_ms: int) -> tuple[int, int]:
-    """Return the start and end of a problem's chart, in Unix milliseconds.
-
-    The chart spans 1 to 24 hours, and reaches back to the start of the problem if possible.
-    """
+    """Return a chart's start and end. It spans 1 to 24 hours, and includes the problem's start if possible."""
     end_ms = now_ms if ended_ms is None else min(now_ms, ended_ms + 15 * MINUTE_MS)
     hours = math.ceil((end_ms - since_ms + 15 * MINUTE_MS) / HOUR_MS)
     return end_ms - min(24, max(1, hours)) * HOUR_MS, end_ms

@@ -19,10 +19,7 @@ _MOST_NAMED = 3
 
 
 def explain_why_list_may_be_incomplete(rights: Rights, problems: OpenProblems) -> Iterator[str]:
-    """Yield a sentence for each reason why the problem list may be incomplete.
-
-    Error details and the number of omitted results are shown only to users who can see the whole broker.
-    """
+    """Yield a sentence per reason. Only users who see the whole broker get errors and counts of omitted results."""
     failed = {broker_id: set(labels) for broker_id, labels in problems.failed_checks.items()}
     if unchecked := [problems.brokers[broker_id].name for broker_id, own in failed.items() if DETECTION_PART in own]:
         yield f"The latest data from {_format_broker_names(unchecked)} hasn’t been checked for problems."

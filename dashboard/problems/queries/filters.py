@@ -24,10 +24,7 @@ ALL_TIME = Period()
 
 @dataclass(frozen=True, slots=True)
 class Filters:
-    """The filters of the problem list.
-
-    `owner` is "mine", "none" or a team ID. `group` is the ID of an incident or a group of similar problems.
-    """
+    """`owner` is "mine", "none" or a team ID. `group` is the ID of an incident or a group of similar problems."""
 
     owner: str = ""
     severity: str = ""
@@ -163,10 +160,7 @@ def collapse_incidents(problems: Iterable[Problem]) -> list[Problem]:
 
 
 def compute_group_id(problem: Problem) -> str:
-    """Return the ID of the incident or group of similar problems that this problem belongs to.
-
-    The ID doesn't depend on the problem's severity or status.
-    """
+    """Return the ID of a problem's incident or group of similar problems, whatever its severity and status."""
     return _hash_similarity_key(_get_similarity_key(problem))
 
 

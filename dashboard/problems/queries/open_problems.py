@@ -67,10 +67,7 @@ class ProblemCount:
 
 @dataclass(frozen=True)
 class OpenProblems:
-    """The selected brokers and their open problems.
-
-    `duplicates` holds the IDs of brokers that point to the same cluster as another broker.
-    """
+    """The selected brokers and their open problems. `duplicates` are the brokers that repeat another one's cluster."""
 
     facts: tuple[VisibleBrokerState, ...]
     brokers: dict[int, Broker]
@@ -89,7 +86,6 @@ class OpenProblems:
 
     @cached_property
     def count(self) -> ProblemCount:
-        """The number of active problems and their worst severity, as shown in badges."""
         urgent = [problem for problem in self.active if not problem.is_recommendation]
         severities = [problem.severity for problem in collapse_incidents(urgent)]
         severities += [problem.severity for problem in self.system]
@@ -119,7 +115,6 @@ class OpenProblems:
 
     @property
     def brokers_awaiting_first_poll(self) -> tuple[VisibleBrokerState, ...]:
-        """The brokers whose first poll has not finished."""
         return tuple(facts for facts in self.facts if facts.condition is Condition.NEW and not facts.failures)
 
 
@@ -172,7 +167,6 @@ def clear_problem_count_cache() -> None:
 def list_problems_for_object(
     rights: Rights, broker_id: int, kind: str, vhost: str, name: str, now_ms: int
 ) -> OpenProblems:
-    """Return the problems of one object."""
     selection = ProblemSelection(vhost, kind, name)
     if kind != "queue" or not can_share_results_with_many_pages():
         return _load_open_problems(rights, broker_id, selection, now_ms)
@@ -196,10 +190,7 @@ def _load_problems_grouped_by_queue(
 
 
 def find_problem(rights: Rights, broker_id: int, key: str, now_ms: int) -> Problem | None:
-    """Return the problem with this key, or None if it doesn't exist or the user can't see it.
-
-    If the problem has been resolved, return its most recent occurrence.
-    """
+    """Return an open problem or else its latest occurrence, or None if it doesn't exist or the user can't see it."""
     if len(key) != KEY_LENGTH or not key.isalnum():
         return None
     occurrences = Occurrence.objects.filter(match_unindexed("broker", broker_id), key=key)

@@ -69,11 +69,7 @@ class ProblemsPage:
         return merge_rows(self.system, self.rows)
 
     def build_live_view(self, minute: int = 0) -> View:
-        """Return the data for live updates of the page.
-
-        The browser reloads the list whenever `minute` changes, so passing the current minute causes one reload per
-        minute.
-        """
+        """Return the data for live updates. The browser reloads the list whenever `minute` changes."""
         # Not `owners`: its "My teams" option differs between users who share this view.
         teams = sorted((team_id or 0, count) for team_id, count in self.by_team.items())
         counts = teams, self.hidden, self.on_other_tab, self.problems.count, self.page.paginator.count, minute
@@ -175,7 +171,7 @@ def _list_owner_choices(selected: str, listed: Sequence[Problem], *, has_teams: 
 def build_top_problem_rows(
     rights: Rights, problems: OpenProblems, max_rows: int, now_ms: int
 ) -> tuple[ProblemRow, ...]:
-    """Return table rows for the worst active problems. `max_rows` is the maximum number of rows."""
+    """Return the rows of the worst active problems."""
     return build_problem_rows(rights, problems.facts, group_similar_problems(problems.active)[:max_rows], now_ms)
 
 

@@ -164,7 +164,6 @@ class ProblemRow:
 
     @property
     def teams(self) -> tuple[Team, ...]:
-        """The owners of the row's problems."""
         return self.group.teams if self.group else (self.problem.team,) if self.problem.team else ()
 
     @property
@@ -174,7 +173,6 @@ class ProblemRow:
 
     @property
     def action_query_string(self) -> str:
-        """The query string to add to `action_base_url` if this row shows a group of problems, otherwise ""."""
         return self.group.action_query_string if self.group else ""
 
     @property
@@ -215,12 +213,10 @@ class ProblemRow:
 
     @property
     def detail_live_update_key(self) -> str:
-        """The key that identifies the row's detail text in live updates."""
         return f"page.need.{self.key}.why"
 
     @property
     def duration_live_update_key(self) -> str:
-        """The key that identifies the problem's duration in live updates."""
         return f"page.need.{self.key}.since"
 
     @property

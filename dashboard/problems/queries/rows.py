@@ -262,10 +262,7 @@ def _get_acknowledgment(problem: Problem, occurrence: Occurrence | None) -> Ackn
 
 
 def _describe_muted_alerts(problems: Iterable[Problem], now_ms: int) -> dict[int, str]:
-    """Return an explanation for each muted alert, keyed by alert ID.
-
-    Warren mutes an alert that has repeatedly fired and then resolved by itself.
-    """
+    """Explain, by alert ID, each alert that is muted because it has repeatedly resolved by itself."""
     alerts = (alert for problem in problems if problem.status is ProblemStatus.OPEN for alert in problem.notifying)
     ids = [alert.id for alert in alerts if can_mute_as_recurring(alert.rule.kind, alert.rule.measure)]
     if not ids:

@@ -41,10 +41,7 @@ def format_silenced_count(problems: Iterable[Problem]) -> str:
 
 
 def format_problem_headline(problems: OpenProblems) -> str:
-    """Return a headline that summarizes the active problems. An incident counts once.
-
-    If no problems are known but data is missing, the headline says so instead of "No problems.".
-    """
+    """Summarize the active problems, counting an incident once. If data is missing, the headline says so."""
     if counts := format_severity_counts(
         [*problems.system, *collapse_incidents(problems.active)]
     ) or format_silenced_count(problems.inactive):
@@ -97,7 +94,6 @@ def summarize_in_few_words(problems: Sequence[Problem]) -> str:
 
 
 def describe_broker_reachability(all_facts: Sequence[VisibleBrokerState]) -> str:
-    """Describe which brokers are reporting data."""
     by_state: dict[str, list[str]] = {}
     for facts in all_facts:
         by_state.setdefault(_describe_polling_state(facts), []).append(facts.name)

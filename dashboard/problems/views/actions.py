@@ -39,10 +39,7 @@ _GONE = "These problems have changed or are resolved. Nothing was changed."
 
 @require_http_methods(["GET", "POST"])
 def acknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str = "") -> HttpResponse:
-    """Acknowledge a problem or a group of problems on POST.
-
-    On GET, show a dialog in which the user can add a comment or withdraw an earlier acknowledgment.
-    """
+    """Acknowledge a problem or a group. GET shows a dialog to add a comment or withdraw an acknowledgment."""
     problems = _get_requested_problems(request, broker_id, key, group)
     form = AcknowledgeForm(request.POST if request.method == "POST" else None)
     if form.is_valid() and group:
@@ -67,7 +64,6 @@ def acknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str 
 
 @require_POST
 def unacknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str = "") -> HttpResponse:
-    """Remove an acknowledgment."""
     if problems := _get_requested_problems(request, broker_id, key, group):
         acting.unacknowledge_problems(get_request_actor(request), problems)
     else:

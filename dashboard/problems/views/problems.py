@@ -130,7 +130,6 @@ def problem_detail_page(request: HttpRequest, broker_id: int, key: str) -> HttpR
 
 
 def get_problem_or_404(rights: Rights, broker_id: int, key: str) -> Problem:
-    """Return a problem, or raise Http404 if it doesn't exist or the user can't see it."""
     get_broker_or_404(rights, broker_id)
     problem = find_problem(rights, broker_id, key, clock.now_ms())
     if problem is None:

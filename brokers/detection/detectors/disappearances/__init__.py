@@ -43,8 +43,6 @@ class Restart(msgspec.Struct):
 
 
 class State(msgspec.Struct):
-    """What the detector remembers about a broker."""
-
     url: str = ""
     # Polls up to this time have been compared, or belong to another URL.
     at_ms: int = 0

@@ -142,8 +142,6 @@ class Episode(msgspec.Struct, omit_defaults=True):
 
 
 class State(msgspec.Struct):
-    """What the detector remembers about a broker."""
-
     # The time of the last counter reading that was judged.
     at_ms: int = 0
     # When the readings resumed after their last gap.
