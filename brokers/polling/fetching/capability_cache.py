@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from brokers.core.decoders import decode_stored_json
 from brokers.polling.pacing.plan import PollingCapabilities
 from brokers.polling.responses.costs import RequestCost
 from brokers.polling.responses.types import NodeReport
@@ -86,11 +87,7 @@ class CachedCapabilities(msgspec.Struct, frozen=True):
 
 
 def decode_capabilities(stored: bytes | memoryview) -> CachedCapabilities | None:
-    """Decode cached capabilities. Return None if the data is missing or in an incompatible format."""
-    try:
-        return msgspec.json.decode(bytes(stored), type=CachedCapabilities) if stored else None
-    except msgspec.MsgspecError:
-        return None
+    return decode_stored_json(stored, CachedCapabilities)
 
 
 def encode_capabilities(cached: CachedCapabilities) -> bytes:

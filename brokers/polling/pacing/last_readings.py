@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
+from brokers.core.decoders import decode_stored_json
 from brokers.polling.pacing.plan import PollPlan
 from brokers.polling.pacing.poll_schedule import Tier, is_metric_group_due
 from brokers.polling.responses.costs import RequestCost
@@ -97,8 +98,4 @@ def encode_last_fetches(last: LastFetches) -> bytes:
 
 
 def decode_last_fetches(stored: bytes | memoryview) -> LastFetches:
-    """Decode the stored fetch times. Return an empty record if the data is missing or invalid."""
-    try:
-        return msgspec.json.decode(bytes(stored), type=LastFetches) if stored else LastFetches()
-    except msgspec.MsgspecError:
-        return LastFetches()
+    return decode_stored_json(stored, LastFetches) or LastFetches()

@@ -9,6 +9,7 @@ from functools import partial
 
 import msgspec
 
+from brokers.core.decoders import decode_stored_json
 from brokers.rabbitmq.management.channels import ChannelInfo, Rate
 from brokers.rabbitmq.management.structs import Consumer
 from brokers.registry.slots import ObjectName
@@ -110,11 +111,7 @@ def encode_publishers(summary: Publishers) -> bytes:
 
 
 def decode_publishers(stored: bytes | memoryview) -> Publishers:
-    """Decode a stored summary. Return an empty summary if the data is missing or invalid."""
-    try:
-        return msgspec.json.decode(bytes(stored), type=Publishers) if stored else Publishers()
-    except msgspec.MsgspecError:
-        return Publishers()
+    return decode_stored_json(stored, Publishers) or Publishers()
 
 
 def _build_publisher(channel: ChannelInfo, clients: Mapping[str, str]) -> Publisher:

@@ -2,6 +2,8 @@
 
 import msgspec
 
+from brokers.core.decoders import decode_stored_json
+
 
 class RequestCost(msgspec.Struct, frozen=True):
     """The duration and size of one request to a broker.
@@ -56,8 +58,4 @@ def encode_costs(measures: PollCosts) -> bytes:
 
 
 def decode_costs(stored: bytes | memoryview) -> PollCosts:
-    """Decode stored poll costs. Return empty costs if the data is missing or in an incompatible format."""
-    try:
-        return msgspec.json.decode(bytes(stored), type=PollCosts) if stored else PollCosts()
-    except msgspec.MsgspecError:
-        return PollCosts()
+    return decode_stored_json(stored, PollCosts) or PollCosts()

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
+from brokers.core.decoders import decode_stored_json
 from brokers.metrics.consumer_states.streams.positions import StreamPositions
 from brokers.rabbitmq.management.streams import StreamConsumer
 
@@ -100,11 +101,7 @@ def encode_stream_consumers(summary: StreamReaderSummary) -> bytes:
 
 
 def decode_stream_consumers(stored: bytes | memoryview) -> StreamReaderSummary:
-    """Decode a stored summary. Return an empty summary if the data is missing or invalid."""
-    try:
-        return msgspec.json.decode(bytes(stored), type=StreamReaderSummary) if stored else StreamReaderSummary()
-    except msgspec.MsgspecError:
-        return StreamReaderSummary()
+    return decode_stored_json(stored, StreamReaderSummary) or StreamReaderSummary()
 
 
 def _build_stream_reader(consumer: StreamConsumer) -> StreamReader:

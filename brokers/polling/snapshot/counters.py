@@ -17,6 +17,8 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.decoders import decode_stored_json
+
 # Names of the parts that are not nodes.
 OVERVIEW, VHOST = "overview", "vhost:"
 
@@ -133,8 +135,4 @@ def encode_raw_counters(parts: RawCounters) -> bytes:
 
 
 def decode_raw_counters(stored: bytes | memoryview) -> RawCounters | None:
-    """Decode stored counter values. Return None if the data is missing or invalid."""
-    try:
-        return msgspec.json.decode(bytes(stored), type=RawCounters) if stored else None
-    except msgspec.MsgspecError:
-        return None
+    return decode_stored_json(stored, RawCounters)

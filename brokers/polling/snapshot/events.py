@@ -7,6 +7,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from brokers.core.decoders import decode_stored_json
 from brokers.core.severity import Severity
 
 # Stored instead of a severity if the event ends a fault.
@@ -123,11 +124,7 @@ def build_downtime_event(kind: EventKind, start_ms: int, end_ms: int) -> Event:
 
 
 def decode_polled_broker(stored: bytes | memoryview) -> PolledBroker | None:
-    """Decode a stored broker status. Return None if the data is missing or in an incompatible format."""
-    try:
-        return msgspec.json.decode(bytes(stored), type=PolledBroker) if stored else None
-    except msgspec.MsgspecError:
-        return None
+    return decode_stored_json(stored, PolledBroker)
 
 
 def merge_broker_status(before: PolledBroker | None, after: PolledBroker) -> PolledBroker:
