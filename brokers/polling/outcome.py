@@ -14,11 +14,9 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.claims import expedite_definitions_refresh
 from brokers.polling.fetching.capability_cache import (
     decode_capabilities,
-    encode_capabilities,
     update_capabilities_after_failed_poll,
 )
 from brokers.polling.models import BrokerEvent, PollState
-from brokers.polling.pacing import last_readings
 from brokers.polling.pacing.definitions_refresh import RefreshUrgency
 from brokers.polling.pacing.plan_descriptions import get_metric_intervals
 from brokers.polling.pacing.poll_schedule import compute_definitions_interval_ms, compute_retry_delay_ms
@@ -86,7 +84,7 @@ def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
                 facts=msgspec.json.encode(events.merge_broker_status(before, built.facts)),
                 unknown=poll.unknown,
                 cadence_ms=_get_adjusted_poll_interval_ms(poll),
-                pace=last_readings.encode_last_fetches(poll.get_updated_fetch_times(channels)),
+                pace=msgspec.json.encode(poll.get_updated_fetch_times(channels)),
                 **soon,
                 **_get_capability_fields_to_save(poll),
             )
@@ -95,7 +93,7 @@ def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
                 {"base_snapshot": row.id, "base_parts": counters.encode_raw_counters(built.parts)} if counted else {}
             )
             measured = poll.summarize_poll_costs(built, row.stored_ms - built.frame.at_ms)
-            PollState.objects.filter(broker_id=broker.id).update(measures=costs.encode_costs(measured), **based)
+            PollState.objects.filter(broker_id=broker.id).update(measures=msgspec.json.encode(measured), **based)
             _store_metric_intervals(poll)
             _record_polling_gap(poll)
             _write_events(broker.id, built.frame.at_ms, happened)
@@ -157,7 +155,7 @@ def store_failure(poll: PollContext, failure: PollFailure) -> PollOutcome:
                 error_detail=failure.detail,
                 error_remedy=remedy,
                 **_get_capability_fields_after_failure(poll, failure.kind),
-                measures=costs.encode_costs(poll.summarize_poll_costs(None, None)),
+                measures=msgspec.json.encode(poll.summarize_poll_costs(None, None)),
                 **later,
             )
             _record_polling_gap(poll)
@@ -217,7 +215,7 @@ def _get_capability_fields_to_save(poll: PollContext) -> dict[str, object]:
     if current == check.before and not check.looked:
         return {}
     return {
-        "capabilities": encode_capabilities(current),
+        "capabilities": msgspec.json.encode(current),
         "capabilities_ms": check.looked_ms,
         "capabilities_revision": poll.broker.revision,
     }
@@ -238,7 +236,7 @@ def _get_capability_fields_after_failure(poll: PollContext, kind: str) -> dict[s
         return _get_capability_fields_to_save(poll)
     cached = decode_capabilities(poll.broker.poll_state.capabilities)
     return (
-        {"capabilities": encode_capabilities(update_capabilities_after_failed_poll(cached))}
+        {"capabilities": msgspec.json.encode(update_capabilities_after_failed_poll(cached))}
         if cached is not None
         else {}
     )

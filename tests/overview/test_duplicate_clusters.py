@@ -4,10 +4,11 @@ import datetime as dt
 import math
 import time
 
+import msgspec
 import pytest
 
 from brokers.metrics.series.metrics import Kind
-from brokers.polling.fetching.capability_cache import CachedCapabilities, encode_capabilities
+from brokers.polling.fetching.capability_cache import CachedCapabilities
 from brokers.polling.models import PollState
 from brokers.rabbitmq.identity import Identity
 from brokers.registry.details import NodeDetail, VhostDetail
@@ -64,7 +65,7 @@ def make_polled_broker(name: str, at_ms: int, started_ms: int) -> Broker:
         at_ms=at_ms,
     )
     known = CachedCapabilities("4.3.6", {}, located_ms=at_ms, entered="http://a", home="rabbit@a", cluster="rabbit@a")
-    PollState.objects.filter(broker=broker).update(capabilities=encode_capabilities(known))
+    PollState.objects.filter(broker=broker).update(capabilities=msgspec.json.encode(known))
     detect_problems(broker)
     return broker
 

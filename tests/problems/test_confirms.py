@@ -2,11 +2,12 @@
 
 import random
 
+import msgspec
 import pytest
 
 from brokers.detection.detectors import confirms
 from brokers.polling.models import PollState
-from brokers.polling.responses.channels import Publisher, Publishers, encode_publishers
+from brokers.polling.responses.channels import Publisher, Publishers
 from tests.problems.loss.support import ScriptedBroker
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
@@ -30,6 +31,6 @@ def test_problem_follows_the_share_of_nacks(clock, nacked, expected):
         confirmed += round(3000 * (1 - share))
         in_flight = rng.randint(1, 50)
         channel = Publisher("1", "1", "v", "web", in_flight, published=published + in_flight, confirmed=confirmed)
-        PollState.objects.update(publishers=encode_publishers(Publishers(clock.now_ms, behind=(channel,))))
+        PollState.objects.update(publishers=msgspec.json.encode(Publishers(clock.now_ms, behind=(channel,))))
         seen += "x" if shop.run(1).findings else "."
     assert seen == expected

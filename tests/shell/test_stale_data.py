@@ -4,13 +4,13 @@ import html
 import re
 from typing import Any
 
+import msgspec
 import pytest
 from django.test import Client
 
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState
-from brokers.polling.pacing import last_readings
 from brokers.polling.pacing.last_readings import LastFetches, MetricGroupFetch
 from brokers.polling.pacing.poll_schedule import Tier
 from brokers.registry.models import Broker
@@ -127,7 +127,7 @@ def test_large_broker_shows_the_age_of_its_rates() -> None:
     broker = polled("shop", 2)
     at_ms = now_ms() - 130_000
     read = {Tier.DEPTH: MetricGroupFetch(10_000, at_ms), Tier.COUNTERS: MetricGroupFetch(50_000, at_ms)}
-    PollState.objects.update(pace=last_readings.encode_last_fetches(LastFetches(read)))
+    PollState.objects.update(pace=msgspec.json.encode(LastFetches(read)))
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
     page = html.unescape(re.sub(r"<[^>]+>", "", read_html(client.get(f"/brokers/{broker.pk}/queues"))))

@@ -32,7 +32,7 @@ from brokers.polling.fetching import same_cluster
 from brokers.polling.models import PollState
 from brokers.polling.outcome import PollOutcome
 from brokers.polling.pacing.poll_schedule import compute_definitions_interval_ms, compute_poll_interval_multiplier
-from brokers.polling.responses import channels, costs, streams
+from brokers.polling.responses import channels, streams
 from brokers.polling.responses.costs import PollCosts, RequestCost
 from brokers.polling.responses.management_metrics import build_node_reports
 from brokers.polling.snapshot.labels import count_polled_objects, get_label_cache
@@ -121,9 +121,9 @@ def _fetch_and_store_definitions(broker: Broker, token: str, began_ms: int) -> P
         definitions_ms=ended_ms,
         definitions_due_ms=ended_ms + _get_refresh_interval_ms(broker, directory),
         definitions_error=" ".join(declarations.remarks),
-        definitions_measures=costs.encode_costs(cost),
-        publishers=channels.encode_publishers(publishers),
-        stream_readers=streams.encode_stream_consumers(_summarize_stream_consumers(declared, directory, state)),
+        definitions_measures=msgspec.json.encode(cost),
+        publishers=msgspec.json.encode(publishers),
+        stream_readers=msgspec.json.encode(_summarize_stream_consumers(declared, directory, state)),
     )
     if outcome is PollOutcome.STORED:
         definitions_fetched.send_robust(None, broker=broker, definitions=declared, began_ms=began_ms)
@@ -278,6 +278,6 @@ def _record_failure(
         token,
         definitions_due_ms=clock.now_ms() + _get_refresh_interval_ms(broker, get_label_cache(broker.id).directory),
         definitions_error=detail,
-        definitions_measures=costs.encode_costs(cost),
+        definitions_measures=msgspec.json.encode(cost),
     )
     return PollOutcome.FAILED if ended is PollOutcome.STORED else ended

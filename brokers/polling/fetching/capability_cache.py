@@ -90,10 +90,6 @@ def decode_capabilities(stored: bytes | memoryview) -> CachedCapabilities | None
     return decode_stored_json(stored, CachedCapabilities)
 
 
-def encode_capabilities(cached: CachedCapabilities) -> bytes:
-    return msgspec.json.encode(cached)
-
-
 def is_overview_refresh_due(cached: CachedCapabilities, looked_ms: int, now_ms: int) -> bool:
     """Return whether it is time to fetch the overview again."""
     every_ms = LOOK_MS

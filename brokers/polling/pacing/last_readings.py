@@ -93,9 +93,5 @@ def _summarize_requests(calls: list[RequestCost], every_ms: int, at_ms: int) -> 
     )
 
 
-def encode_last_fetches(last: LastFetches) -> bytes:
-    return msgspec.json.encode(last)
-
-
 def decode_last_fetches(stored: bytes | memoryview) -> LastFetches:
     return decode_stored_json(stored, LastFetches) or LastFetches()

@@ -106,10 +106,6 @@ def summarize_publishers(
     )
 
 
-def encode_publishers(summary: Publishers) -> bytes:
-    return msgspec.json.encode(summary)
-
-
 def decode_publishers(stored: bytes | memoryview) -> Publishers:
     return decode_stored_json(stored, Publishers) or Publishers()
 

@@ -53,9 +53,5 @@ class PollCosts(msgspec.Struct, frozen=True):
         return sum(call.wire_bytes for call in self.calls)
 
 
-def encode_costs(measures: PollCosts) -> bytes:
-    return msgspec.json.encode(measures)
-
-
 def decode_costs(stored: bytes | memoryview) -> PollCosts:
     return decode_stored_json(stored, PollCosts) or PollCosts()

@@ -96,10 +96,6 @@ def summarize_stream_consumers(
     return StreamReaderSummary(at_ms=at_ms, many=len(listed), readers=tuple(kept), streams=streams)
 
 
-def encode_stream_consumers(summary: StreamReaderSummary) -> bytes:
-    return msgspec.json.encode(summary)
-
-
 def decode_stream_consumers(stored: bytes | memoryview) -> StreamReaderSummary:
     return decode_stored_json(stored, StreamReaderSummary) or StreamReaderSummary()
 

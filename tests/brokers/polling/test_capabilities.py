@@ -14,7 +14,6 @@ from brokers.polling.fetching.capability_cache import (
     LOOK_MS,
     CachedCapabilities,
     decode_capabilities,
-    encode_capabilities,
     update_capabilities_after_failed_poll,
     update_capabilities_after_poll,
 )
@@ -54,7 +53,7 @@ def detect_capabilities(row: Broker, now_ms: int = NOW) -> capabilities.Capabili
 
 def cache_capabilities(row: Broker, known: CachedCapabilities, looked_ms: int) -> None:
     PollState.objects.filter(broker=row).update(
-        capabilities=encode_capabilities(known), capabilities_ms=looked_ms, capabilities_revision=row.revision
+        capabilities=msgspec.json.encode(known), capabilities_ms=looked_ms, capabilities_revision=row.revision
     )
 
 

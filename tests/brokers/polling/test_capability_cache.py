@@ -16,7 +16,6 @@ from brokers.polling.fetching.capability_cache import (
     CachedCapabilities,
     clear_refused_requests_if_expired,
     decode_capabilities,
-    encode_capabilities,
     is_overview_refresh_due,
     is_prometheus_discovery_due,
     update_capabilities_after_failed_poll,
@@ -94,7 +93,7 @@ def test_capabilities_of_a_stable_broker_are_rarely_rechecked() -> None:
 
 def test_missing_or_damaged_cache_is_ignored() -> None:
     known = msgspec.structs.replace(KNOWN, located_ms=NOW_MS, entered="http://a")
-    assert decode_capabilities(encode_capabilities(known)) == known
+    assert decode_capabilities(msgspec.json.encode(known)) == known
     assert decode_capabilities(b"") is None
     assert decode_capabilities(b'{"version":4}') is None
 

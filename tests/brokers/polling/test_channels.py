@@ -86,7 +86,7 @@ def test_publishers_without_confirms_are_listed() -> None:
 
 def test_publishers_can_be_encoded_and_decoded() -> None:
     found = summarize_publishers([make_channel(1, confirm=False, published=3)], 5)
-    assert channels.decode_publishers(channels.encode_publishers(found)) == found
+    assert channels.decode_publishers(msgspec.json.encode(found)) == found
     assert channels.decode_publishers(b"") == channels.decode_publishers(b"broken") == Publishers()
     assert summarize_publishers(None, 5, "Too many.") == Publishers(why="Too many.")
 

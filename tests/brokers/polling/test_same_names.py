@@ -15,7 +15,6 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.fetching.capability_cache import (
     decode_capabilities,
     describe_prometheus_problems,
-    encode_capabilities,
 )
 from brokers.polling.models import PollState
 from brokers.polling.outcome import PollOutcome
@@ -51,7 +50,7 @@ def poll_problem(row: Broker, tick: Poll) -> str:
 def let_a_minute_pass(row: Broker) -> None:
     state, then = PollState.objects.get(broker=row), now_ms() - 61_000
     cached = msgspec.structs.replace(decode_capabilities(state.capabilities), verified_ms=then, located_ms=then)
-    PollState.objects.filter(broker=row).update(capabilities=encode_capabilities(cached))
+    PollState.objects.filter(broker=row).update(capabilities=msgspec.json.encode(cached))
 
 
 def run_prometheus_checks(row: Broker) -> dict[CheckStatus, str]:

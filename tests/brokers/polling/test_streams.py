@@ -3,6 +3,7 @@
 import json
 import time
 
+import msgspec
 import pika
 import pytest
 
@@ -26,7 +27,7 @@ def parse_reader(body: bytes, age: tuple[float, bool] | None = (12.34, False)) -
     found = streams.summarize_stream_consumers(
         decode_list(body, StreamConsumer), 1000, lambda asked: [age] * len(asked)
     )
-    return streams.decode_stream_consumers(streams.encode_stream_consumers(found)).filter_by_stream("/", "events")[0]
+    return streams.decode_stream_consumers(msgspec.json.encode(found)).filter_by_stream("/", "events")[0]
 
 
 def test_stream_consumer_is_parsed() -> None:

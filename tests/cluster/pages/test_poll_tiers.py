@@ -2,14 +2,14 @@
 
 import time
 
+import msgspec
 import pytest
 from django.test import Client
 
 from brokers.polling.models import PollState
-from brokers.polling.pacing import last_readings
 from brokers.polling.pacing.last_readings import LastFetches, MetricGroupFetch
 from brokers.polling.pacing.poll_schedule import Tier
-from brokers.polling.responses.costs import PollCosts, RequestCost, encode_costs
+from brokers.polling.responses.costs import PollCosts, RequestCost
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.collector.broker_polling import build_polling_interval_rows, build_polling_summary
 from tests.support.builders import make_broker, make_user
@@ -51,9 +51,9 @@ def test_page_explains_slower_polling_of_a_large_broker() -> None:
 def test_collector_page_has_a_row_per_metric_group() -> None:
     broker = make_broker("shop")
     now_ms = time.time_ns() // 1_000_000
-    measures = encode_costs(PollCosts(calls=(RequestCost("/metrics/detailed"),)))
+    measures = msgspec.json.encode(PollCosts(calls=(RequestCost("/metrics/detailed"),)))
     PollState.objects.filter(broker=broker).update(
-        pace=last_readings.encode_last_fetches(READ), last_tick_ms=now_ms, last_ok_ms=now_ms, measures=measures
+        pace=msgspec.json.encode(READ), last_tick_ms=now_ms, last_ok_ms=now_ms, measures=measures
     )
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
@@ -76,7 +76,7 @@ def test_poll_cost_is_unknown_before_the_first_poll() -> None:
 @pytest.mark.parametrize(("number", "said"), [(1, "1 queue"), (10_000, "10,000 queues")])
 def test_last_poll_shows_its_queue_count(number: int, said: str) -> None:
     broker = make_broker("shop")
-    measures = encode_costs(PollCosts(calls=(RequestCost("/metrics/detailed"),), rows={"queue": number}))
+    measures = msgspec.json.encode(PollCosts(calls=(RequestCost("/metrics/detailed"),), rows={"queue": number}))
     PollState.objects.filter(broker=broker).update(measures=measures)
     poll = PollState.objects.select_related("broker").get(broker=broker)
     assert build_polling_summary(poll, NOW_MS, None).cells[f"b.{broker.pk}.poll.last"].text.endswith(f", {said}")

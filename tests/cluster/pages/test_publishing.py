@@ -3,8 +3,10 @@
 import datetime as dt
 import math
 
+import msgspec
+
 from brokers.polling.models import PollState
-from brokers.polling.responses.channels import Publisher, Publishers, encode_publishers
+from brokers.polling.responses.channels import Publisher, Publishers
 from brokers.polling.state import Condition
 from dashboard.cluster.queries.nodes.publishing import build_publishing_stats_cards
 from dashboard.common.metrics.facts import VisibleBrokerState
@@ -56,7 +58,7 @@ def test_vhost_viewer_sees_totals_but_no_channels() -> None:
 def test_long_channel_list_is_truncated(number: int) -> None:
     channels = tuple(Publisher(f"{HOSTILE} ({one})", "c", "v", unconfirmed=40 - one, rate=1.5) for one in range(20))
     told = Publishers(1_000, 60, channels[:number], channels[:number], number)
-    shown, _ = build_publishing_stats_cards(facts(), PollState(publishers=encode_publishers(told)), dt.UTC)
+    shown, _ = build_publishing_stats_cards(facts(), PollState(publishers=msgspec.json.encode(told)), dt.UTC)
     assert shown.waiting[0].figure == "40"
     assert shown.bare[0].figure == "1.5/s"
     assert len(shown.bare) + shown.bare_more == number

@@ -1,5 +1,6 @@
 """Stream consumers that hang or leave, and super streams."""
 
+import msgspec
 import numpy as np
 import pytest
 
@@ -12,7 +13,7 @@ from brokers.metrics.consumer_states.work_hints import CODES, WorkHints
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState
-from brokers.polling.responses.streams import StreamReaderSummary, encode_stream_consumers
+from brokers.polling.responses.streams import StreamReaderSummary
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
@@ -117,7 +118,7 @@ def test_a_super_stream_is_one_problem_with_one_lag(db, client):
     )
     slots = BrokerObject.objects.filter(kind=Kind.QUEUE).values_list("slot", flat=True)
     summary = StreamReaderSummary(positions=dict.fromkeys(slots, play(8, leave_after_five)))
-    PollState.objects.update(stream_readers=encode_stream_consumers(summary))
+    PollState.objects.update(stream_readers=msgspec.json.encode(summary))
     run_detector(DETECTOR, broker)
     [finding] = get_current_findings(broker.pk).findings
     assert (finding.name, finding.messages, len(finding.queues)) == ("invoices", 4500, 3)

@@ -2,10 +2,11 @@
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from brokers.detection.detectors import disappearances
-from brokers.polling.fetching.capability_cache import CachedCapabilities, encode_capabilities
+from brokers.polling.fetching.capability_cache import CachedCapabilities
 from brokers.polling.models import PollState
 from brokers.timeline.models import ObservedChange
 from brokers.topology.models import DefinitionsCopy
@@ -67,7 +68,7 @@ def test_wiped_broker_is_one_event(shop: ScriptedBroker, clock, outage_s: int) -
 def test_unchanged_cluster_id_rules_out_a_wipe(shop: ScriptedBroker, cluster_id, misses, is_wipe) -> None:
     def identify(**values):
         cached = CachedCapabilities("4.3.6", {"rabbit@a": "url"}, located_ms=1, entered="url", **values)
-        PollState.objects.filter(broker=shop.row).update(capabilities=encode_capabilities(cached))
+        PollState.objects.filter(broker=shop.row).update(capabilities=msgspec.json.encode(cached))
 
     identify(cluster_id="old")
     for name in "ab":

@@ -364,7 +364,7 @@ def test_stream_page_shows_consumer_groups_and_their_lag() -> None:
         streams.StreamReader("mine", "events", HOSTILE, "a -> c", 2, False, 10, 1_050, 3_700.0, at_least=True),
         streams.StreamReader("theirs", "events", "hidden group", "x -> y", 3, True, 10, 1, 1.0),
     )
-    told = streams.encode_stream_consumers(streams.StreamReaderSummary(now(), 3, readers))
+    told = msgspec.json.encode(streams.StreamReaderSummary(now(), 3, readers))
     PollState.objects.filter(broker=broker).update(stream_readers=told)
     page = read_html(client.get(address(broker, name="events")))
     # A connection name reveals the client's address.
@@ -380,7 +380,7 @@ def test_stream_page_shows_consumer_groups_and_their_lag() -> None:
     groups = re.findall(r"<b>([^<]*)</b></td><td class=\"num\"><b>([^<]*)</b>", page)
     assert groups == [("20", "12 s")]
     PollState.objects.filter(broker=broker).update(
-        stream_readers=streams.encode_stream_consumers(streams.StreamReaderSummary(why="It is off."))
+        stream_readers=msgspec.json.encode(streams.StreamReaderSummary(why="It is off."))
     )
     assert "It is off." in read_html(client.get(address(broker, name="events")))
     assert "Stream protocol consumers" not in read_html(client.get(address(broker, name="orders")))

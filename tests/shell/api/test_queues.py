@@ -3,6 +3,7 @@
 import math
 from urllib.parse import quote, urlencode
 
+import msgspec
 import pytest
 from asgiref.sync import sync_to_async
 from django.test import AsyncClient, RequestFactory
@@ -143,7 +144,7 @@ def test_stream_detail_lists_consumers_and_their_lag(admin: Api, shop: Broker) -
         streams.StreamReader("blue", "events", "billing", "a -> c", 2, False, 10, 50, 31.0, at_least=True),
         streams.StreamReader("green", "events", "hidden"),
     )
-    told = streams.encode_stream_consumers(streams.StreamReaderSummary(1_760_000_000_000, 3, readers))
+    told = msgspec.json.encode(streams.StreamReaderSummary(1_760_000_000_000, 3, readers))
     PollState.objects.update_or_create(broker=shop, defaults={"stream_readers": told})
     found = admin.get(path)["stream_readers"]
     assert found["at"] == "2025-10-09T08:53:20Z" or found["at"].startswith("2025-10-09T08:53:20")
