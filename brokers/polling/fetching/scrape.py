@@ -56,11 +56,11 @@ def scrape_broker(
     ends = clock.monotonic() + SLOW_DEADLINE_S
     api_jobs = _build_management_api_jobs(clients, chosen, now, ends)
     nodes = {
-        name: FetchJob("Prometheus", name, _build_queue_depth_fetcher(clients, chosen, name, address))
+        name: FetchJob("Prometheus", name, partial(_fetch_queue_depths, clients, chosen, name, address))
         for name, address in chosen.prometheus.items()
     }
     counting = {
-        name: FetchJob("Prometheus", name, _build_counter_fetcher(clients, chosen, nodes[name], address, ends))
+        name: FetchJob("Prometheus", name, partial(_fetch_counters, clients, chosen, nodes[name], address, ends))
         for name, address in chosen.prometheus.items()
         if Tier.COUNTERS in now
     }
@@ -68,7 +68,7 @@ def scrape_broker(
         name: FetchJob(
             "Prometheus",
             name,
-            _build_low_priority_metrics_fetcher(clients, chosen, (nodes[name], counting.get(name)), address, now, ends),
+            partial(_fetch_low_priority_metrics, clients, chosen, nodes[name], counting.get(name), address, now, ends),
         )
         for name, address in chosen.prometheus.items()
         if _list_low_priority_metric_groups(chosen, now)
@@ -99,6 +99,7 @@ def scrape_broker(
     depth_jobs: list[FetchJob[Any]] = (
         [*nodes.values(), *counting.values()] if chosen.prometheus else list(api_jobs.values())
     )
+    counted = chosen.reading.counted
     return Scrape(
         at_ms=max((job.ended_ms for job in depth_jobs if job.answer is not None), default=clock.now_ms()),
         nodes=listed,
@@ -111,18 +112,10 @@ def scrape_broker(
         silent=tuple(sorted(running - answered.keys())),
         unanswered={name: _explain_unresponsive_node(name, nodes.get(name)) for name in running - answered.keys()},
         partial=bool(chosen.unexposed),
-        queues=management_metrics.extract_queue_metrics(
-            _get_job_response(api_jobs, QUEUES), counted=chosen.reading.counted
-        ),
-        exchanges=management_metrics.extract_exchange_metrics(
-            _get_job_response(api_jobs, EXCHANGES), counted=chosen.reading.counted
-        ),
-        vhosts=management_metrics.extract_vhost_metrics(
-            _get_job_response(api_jobs, VHOSTS), counted=chosen.reading.counted
-        ),
-        overview=management_metrics.extract_overview_metrics(
-            _get_job_response(api_jobs, OVERVIEW), counted=chosen.reading.counted
-        ),
+        queues=management_metrics.extract_queue_metrics(_get_job_response(api_jobs, QUEUES), counted=counted),
+        exchanges=management_metrics.extract_exchange_metrics(_get_job_response(api_jobs, EXCHANGES), counted=counted),
+        vhosts=management_metrics.extract_vhost_metrics(_get_job_response(api_jobs, VHOSTS), counted=counted),
+        overview=management_metrics.extract_overview_metrics(_get_job_response(api_jobs, OVERVIEW), counted=counted),
         asked_counters=Tier.COUNTERS in now
         and (not chosen.prometheus or all(counts.get(name) is not None for name in answered)),
         untold=_collect_management_errors(clients, api_jobs),
@@ -190,34 +183,23 @@ def _build_management_api_jobs(
         EXCHANGES: (chosen.exchanges, Management.list_exchanges),
     }
     return {
-        what: FetchJob(
-            what,
-            "",
-            _build_management_fetcher(clients, _choose_http_client(clients, what), call, tier, ends),
-            tier=str(tier),
-        )
+        what: FetchJob(what, "", partial(_call_management_api, clients, what, call, tier, ends), tier=str(tier))
         for what, (tier, call) in calls.items()
         if tier is not None and tier in due
     }
 
 
-def _choose_http_client(clients: BrokerClients, what: str) -> Client:
-    return clients.patient if what in {QUEUES, EXCHANGES} else clients.management
-
-
-def _build_management_fetcher(
-    clients: BrokerClients, client: Client, call: Callable[[Management], object], tier: Tier, ends: float
-) -> Callable[[list[RequestCost]], object]:
-    def fetch(taken: list[RequestCost]) -> object:
-        return call(
-            Management(
-                clients.endpoint,
-                client=client,
-                measured=_build_request_stats_recorder(taken, "", tier, clients.endpoint, ends),
-            )
-        )
-
-    return fetch
+def _call_management_api(
+    clients: BrokerClients,
+    what: str,
+    call: Callable[[Management], object],
+    tier: Tier,
+    ends: float,
+    taken: list[RequestCost],
+) -> object:
+    client = clients.patient if what in {QUEUES, EXCHANGES} else clients.management
+    measured = _build_request_stats_recorder(taken, "", tier, clients.endpoint, ends)
+    return call(Management(clients.endpoint, client=client, measured=measured))
 
 
 def _build_request_stats_recorder(
@@ -305,79 +287,61 @@ def _list_low_priority_metric_groups(chosen: PollPlan, due: Collection[Tier]) ->
     return [tier for tier in tiers if tier is not Tier.CONSUMERS or Tier.DETAILS not in tiers]
 
 
-def _build_queue_depth_fetcher(
-    clients: BrokerClients, chosen: PollPlan, node: str, address: str
-) -> Callable[[list[RequestCost]], dict[str, Samples]]:
-    def fetch(taken: list[RequestCost]) -> dict[str, Samples]:
-        depth = _build_prometheus_client(clients, clients.prometheus, address, node, taken, Tier.DEPTH, chosen)
-        return depth.fetch_detailed_metrics(chosen.families[Tier.DEPTH], DETAILED_NAMES)
-
-    return fetch
+def _fetch_queue_depths(
+    clients: BrokerClients, chosen: PollPlan, node: str, address: str, taken: list[RequestCost]
+) -> dict[str, Samples]:
+    depth = _build_prometheus_client(clients, clients.prometheus, address, node, taken, Tier.DEPTH, chosen)
+    return depth.fetch_detailed_metrics(chosen.families[Tier.DEPTH], DETAILED_NAMES)
 
 
-def _build_counter_fetcher(
-    clients: BrokerClients, chosen: PollPlan, front: FetchJob[dict[str, Samples]], address: str, ends: float
-) -> Callable[[list[RequestCost]], dict[str, Samples] | None]:
-    """Return a function that waits for a node's queue depths and then fetches the node's counters.
-
-    The function returns None if the depths or the counters could not be fetched.
-    """
-
-    def fetch(taken: list[RequestCost]) -> dict[str, Samples] | None:
-        if not _wait_for_queue_depths(front, ends):
-            return None
-        counting = _build_prometheus_client(
-            clients, clients.patient_prometheus, address, front.node, taken, Tier.COUNTERS, chosen
-        )
-        families = chosen.families.get(Tier.COUNTERS, ())
-
-        def fetch_all_counters() -> dict[str, Samples]:
-            plain = counting.fetch_metrics(PLAIN_NAMES)
-            return plain | (counting.fetch_detailed_metrics(families, DETAILED_NAMES) if families else {})
-
-        return _fetch_or_record_error(fetch_all_counters, taken, "/metrics", front.node, Tier.COUNTERS)
-
-    return fetch
-
-
-def _build_low_priority_metrics_fetcher(
+def _fetch_counters(
     clients: BrokerClients,
     chosen: PollPlan,
-    before: tuple[FetchJob[dict[str, Samples]], FetchJob[dict[str, Samples] | None] | None],
+    front: FetchJob[dict[str, Samples]],
+    address: str,
+    ends: float,
+    taken: list[RequestCost],
+) -> dict[str, Samples] | None:
+    """Wait for a node's queue depths, and then fetch its counters. Return None if either could not be fetched."""
+    if not _wait_for_queue_depths(front, ends):
+        return None
+    counting = _build_prometheus_client(
+        clients, clients.patient_prometheus, address, front.node, taken, Tier.COUNTERS, chosen
+    )
+    families = chosen.families.get(Tier.COUNTERS, ())
+
+    def fetch_all_counters() -> dict[str, Samples]:
+        plain = counting.fetch_metrics(PLAIN_NAMES)
+        return plain | (counting.fetch_detailed_metrics(families, DETAILED_NAMES) if families else {})
+
+    return _fetch_or_record_error(fetch_all_counters, taken, "/metrics", front.node, Tier.COUNTERS)
+
+
+def _fetch_low_priority_metrics(
+    clients: BrokerClients,
+    chosen: PollPlan,
+    front: FetchJob[dict[str, Samples]],
+    counting: FetchJob[dict[str, Samples] | None] | None,
     address: str,
     due: Collection[Tier],
     ends: float,
-) -> Callable[[list[RequestCost]], dict[str, Samples]]:
-    """Return a function that fetches a node's low-priority metrics.
-
-    The function first waits for the node's queue depths and counters to arrive. It then fetches each metric group
-    separately, so one failure doesn't affect the other groups.
-    """
-    front, counting = before
-
-    def fetch(taken: list[RequestCost]) -> dict[str, Samples]:
-        samples: dict[str, Samples] = {}
-        if not _wait_for_queue_depths(front, ends):
-            return samples
-        if counting is not None:
-            counting.done.wait(max(0.0, ends - clock.monotonic()))
-        for tier in _list_low_priority_metric_groups(chosen, due):
-            if clock.monotonic() > ends:
-                break  # the poll has stopped waiting, so avoid loading the broker
-            endpoint = _build_prometheus_client(
-                clients, clients.patient_prometheus, address, front.node, taken, tier, chosen
-            )
-            families = chosen.families[tier]
-            what = f"/metrics/detailed ({tier})"
-            samples |= (
-                _fetch_or_record_error(
-                    partial(endpoint.fetch_detailed_metrics, families, DETAILED_NAMES), taken, what, front.node, tier
-                )
-                or {}
-            )
+    taken: list[RequestCost],
+) -> dict[str, Samples]:
+    """Wait for a node's depths and counters, then fetch each group separately, so one failure can't affect others."""
+    samples: dict[str, Samples] = {}
+    if not _wait_for_queue_depths(front, ends):
         return samples
-
-    return fetch
+    if counting is not None:
+        counting.done.wait(max(0.0, ends - clock.monotonic()))
+    for tier in _list_low_priority_metric_groups(chosen, due):
+        if clock.monotonic() > ends:
+            break  # the poll has stopped waiting, so avoid loading the broker
+        endpoint = _build_prometheus_client(
+            clients, clients.patient_prometheus, address, front.node, taken, tier, chosen
+        )
+        fetch = partial(endpoint.fetch_detailed_metrics, chosen.families[tier], DETAILED_NAMES)
+        samples |= _fetch_or_record_error(fetch, taken, f"/metrics/detailed ({tier})", front.node, tier) or {}
+    return samples
 
 
 def _wait_for_queue_depths(front: FetchJob[dict[str, Samples]], ends: float) -> bool:
