@@ -3,8 +3,7 @@
 The setting is a JSON list with one entry per broker. An entry can refer to files that contain its secrets.
 """
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import nullcontext
 from dataclasses import asdict, fields
 from difflib import get_close_matches
 from pathlib import Path
@@ -15,16 +14,13 @@ from pydantic import TypeAdapter, ValidationError
 from brokers.core.text.field_errors import describe_pydantic_error
 from brokers.core.text_encoding import FileError, parse_json
 from brokers.registry import services
-from brokers.registry.credentials import DecryptionError, Secrets
 from brokers.registry.models import Broker
-from brokers.registry.services import InvalidBrokerError, PendingRegistration, Registration, RegistrationOutcome
+from brokers.registry.services import Around, InvalidBrokerError, PendingRegistration, Registration, RegistrationOutcome
 from brokers.registry.settings import BrokerInput, apply_broker_settings, load_broker_settings
 
 SETTING = "WARREN_BROKER_CONFIG"
 # The prefixes of each sign-in method's fields.
 _SIGN_IN_METHODS = (("username", "password"), ("token",), ("oauth_",))
-
-Around = Callable[[PendingRegistration], AbstractContextManager[object]]
 
 
 def register_brokers_from_config(text: str, around: Around = nullcontext) -> list[Registration]:
@@ -62,7 +58,7 @@ def _build_failed_registration(message: str, name: str = "") -> Registration:
 
 def _register_broker_from_entry(name: str, entry: dict[str, Any], around: Around) -> RegistrationOutcome:
     broker = Broker.objects.filter(name=name).first()
-    stored = _read_stored_settings(broker) if broker else None
+    stored = services.load_settings_for_update(broker) if broker else None
     wanted = _parse_settings(_merge_settings(asdict(stored) if stored else {}, _load_values_from_files(entry)))
     if errors := services.validate_broker(wanted, broker.pk if broker else None):
         raise InvalidBrokerError({field: f"{field}: {message}" for field, message in errors.items()})
@@ -90,14 +86,6 @@ def _merge_settings(stored: dict[str, Any], entry: dict[str, Any]) -> dict[str, 
     if len(unused) < len(_SIGN_IN_METHODS):
         stored = {field: value for field, value in stored.items() if not any(map(field.startswith, unused))}
     return stored | entry
-
-
-def _read_stored_settings(broker: Broker) -> BrokerInput:
-    try:
-        return load_broker_settings(broker)
-    except DecryptionError:
-        # The encryption key was lost. The entry supplies the credentials again.
-        return load_broker_settings(broker, Secrets())
 
 
 def _load_values_from_files(entry: dict[str, Any]) -> dict[str, Any]:

@@ -28,7 +28,6 @@ from brokers.registry.settings import (
     CADENCES_S,
     KB_S,
     NO_OAUTH,
-    SHARE,
     SHARES_PERCENT,
     BrokerInput,
     apply_broker_settings,
@@ -37,7 +36,7 @@ from brokers.registry.settings import (
 )
 
 # Re-exported from `settings` for callers.
-__all__ = ["SHARE", "BrokerInput", "load_broker_settings"]
+__all__ = ["BrokerInput", "load_broker_settings"]
 
 _NAME_LENGTH = 80
 _URL_LENGTH = 500
@@ -86,6 +85,9 @@ class PendingRegistration:
     management_url: str
     username: str
     broker: Broker | None
+
+
+Around = Callable[[PendingRegistration], AbstractContextManager[object]]
 
 
 def validate_broker(settings: BrokerInput, broker_id: int | None = None) -> dict[str, str]:
@@ -164,9 +166,7 @@ def remove_broker(broker_id: int) -> None:
     Broker.objects.filter(id=broker_id).delete()
 
 
-def register_brokers_from_environment(
-    addresses: Iterable[str], around: Callable[[PendingRegistration], AbstractContextManager[object]] = nullcontext
-) -> list[Registration]:
+def register_brokers_from_environment(addresses: Iterable[str], around: Around = nullcontext) -> list[Registration]:
     """Add or update the brokers whose management URLs are listed in WARREN_BROKERS.
 
     - Each broker is named after its URL's `#fragment`, or `host:port` if the URL has no fragment.
@@ -185,6 +185,14 @@ def get_broker_endpoint(broker: Broker) -> Endpoint:
     return build_endpoint(load_broker_settings(broker))
 
 
+def load_settings_for_update(broker: Broker) -> BrokerInput:
+    try:
+        return load_broker_settings(broker)
+    except DecryptionError:
+        # The encryption key was lost. Start with empty secrets so that new credentials can replace the old ones.
+        return load_broker_settings(broker, Secrets())
+
+
 def derive_broker_name(address: str, url: str) -> str:
     """Return the `#fragment` of `address` as the broker's name, falling back to the `host:port` of `url`."""
     fragment = unquote(urldefrag(address).fragment).strip()
@@ -200,9 +208,7 @@ def suggest_broker_name(address: str) -> str:
         return ""
 
 
-def _register_broker_from_url(
-    number: int, address: str, around: Callable[[PendingRegistration], AbstractContextManager[object]]
-) -> Registration:
+def _register_broker_from_url(number: int, address: str, around: Around) -> Registration:
     try:
         url, username, password = parse_http_url(address)
     except BrokerError as error:
@@ -230,11 +236,7 @@ def _get_updated_settings(broker: Broker, settings: BrokerInput) -> BrokerInput 
 
     Return None if the update would change nothing.
     """
-    try:
-        stored = load_broker_settings(broker)
-    except DecryptionError:
-        # The encryption key was lost. Start with empty secrets so that new credentials can replace the old ones.
-        stored = load_broker_settings(broker, Secrets())
+    stored = load_settings_for_update(broker)
     changed = replace(stored, management_url=settings.management_url)
     if settings.username:
         changed = replace(changed, username=settings.username, password=settings.password, token="", **NO_OAUTH)

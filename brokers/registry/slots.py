@@ -6,6 +6,7 @@ In the code and the database, such an ID is called `slot`.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import batched
 from typing import NamedTuple
 
 from django.db import transaction
@@ -167,9 +168,8 @@ def assign_object_ids(broker: Broker, kind: str, names: Iterable[ObjectName], no
 
     Long lists are split across transactions, so that SQLite's write lock is held only briefly.
     """
-    distinct = list(dict.fromkeys(names))
-    for first in range(0, len(distinct), BATCH):
-        _assign_object_ids_in_batch(broker, kind, distinct[first : first + BATCH], now_ms)
+    for batch in batched(dict.fromkeys(names), BATCH, strict=False):
+        _assign_object_ids_in_batch(broker, kind, batch, now_ms)
 
 
 @transaction.atomic
@@ -261,9 +261,8 @@ def _find_changed_rows(
 
 
 def _iter_object_rows(broker: Broker, kind: str, slots: Sequence[int]) -> Iterator[BrokerObject]:
-    """Yield the rows for a sorted list of object IDs, querying in batches."""
-    for first in range(0, len(slots), BATCH):
-        yield from BrokerObject.objects.filter(broker=broker, kind=kind, slot__in=slots[first : first + BATCH])
+    for batch in batched(slots, BATCH, strict=False):
+        yield from BrokerObject.objects.filter(broker=broker, kind=kind, slot__in=batch)
 
 
 def _lock_revision_row(broker: Broker) -> ObjectRevision:

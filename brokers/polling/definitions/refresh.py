@@ -6,8 +6,9 @@ transactions so that polls don't have to wait for the database.
 
 import logging
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
+from itertools import batched
 
 import msgspec
 from django.db import DatabaseError
@@ -199,7 +200,7 @@ def _store_changes(broker: Broker, token: str, declarations: ReportedObjects, di
                     or not _has_current_metrics(newest, kind, slot)
                 ):
                     gone[slot] = now
-        for batch in _iter_batches(sorted(gone)):
+        for batch in batched(sorted(gone), slots.BATCH, strict=False):
             _raise_if_claim_lost(broker, token)
             changed += slots.save_object_details_and_deletions(
                 broker,
@@ -231,11 +232,6 @@ def _index_objects_by_name(directory: ObjectIndex) -> Mapping[Kind, Mapping[Obje
         Kind(kind): {ObjectName(entry.vhost, entry.name): entry for entry in objects.values()}
         for kind, objects in directory.by_slot.items()
     }
-
-
-def _iter_batches[T](items: list[T]) -> Iterator[list[T]]:
-    for first in range(0, len(items), slots.BATCH):
-        yield items[first : first + slots.BATCH]
 
 
 def _raise_if_claim_lost(broker: Broker, token: str) -> None:

@@ -15,6 +15,7 @@ from brokers.core.decoders import decode_stored_json
 from brokers.polling.pacing.plan import PollingCapabilities
 from brokers.polling.responses.costs import RequestCost
 from brokers.polling.responses.types import NodeReport
+from brokers.polling.snapshot.events import UPTIME_AGE_MS
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.hosting import describe_how_to_enable_prometheus, detect_hosting_provider
 from brokers.rabbitmq.identity import Identity
@@ -28,8 +29,6 @@ LOOK_DOUBTED_MS = 60_000
 # How often to look for unreachable Prometheus endpoints, and how often to retry refused requests.
 LOCATE_MS = 60_000
 REFUSED_MS = 300_000
-# The uptime in /api/nodes is a few seconds old.
-_UPTIME_AGE_MS = 10_000
 # Consecutive failed polls before falling back to the management API, which is more expensive.
 PATIENCE = 3
 # Errors that would recur in the next poll, because the user lacks permission or the server lacks the endpoint.
@@ -152,7 +151,7 @@ def update_capabilities_after_poll(
         runs = {name: node.runs if node.running is not False else "" for name, node in by_name.items()}
         return msgspec.structs.replace(cached, nodes=runs)
     changed = by_name.keys() != cached.nodes.keys() or any(
-        node.runs != cached.nodes[name] or at_ms - node.uptime_s * 1000 > looked_ms + _UPTIME_AGE_MS
+        node.runs != cached.nodes[name] or at_ms - node.uptime_s * 1000 > looked_ms + UPTIME_AGE_MS
         for name, node in by_name.items()
         if node.running is not False
     )

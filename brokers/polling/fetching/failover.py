@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from http import HTTPStatus
 from ipaddress import ip_address
+from itertools import compress
 
 import msgspec
 
@@ -133,20 +134,12 @@ def _find_failover_node(cached: CachedCapabilities, clients: BrokerClients) -> t
                 return False
 
     with ThreadPoolExecutor(len(candidates), thread_name_prefix="failover") as pool:
-        reachable = [
-            candidate
-            for candidate, listening in zip(candidates, pool.map(is_listening, candidates), strict=True)
-            if listening
-        ]
+        reachable = list(compress(candidates, pool.map(is_listening, candidates)))
     home = Identity(cached.home, cached.cluster)
-    return next(
-        (
-            candidate
-            for candidate in reachable
-            if _can_authenticate(replace(clients.entered, management_url=candidate[1]), home, candidate[0])
-        ),
-        None,
-    )
+    for node, url in reachable:
+        if _can_authenticate(replace(clients.entered, management_url=url), home, node):
+            return node, url
+    return None
 
 
 def _can_authenticate(endpoint: Endpoint, home: Identity | None = None, node: str = "") -> bool:

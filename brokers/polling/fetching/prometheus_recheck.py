@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from brokers.polling.fetching.capability_cache import CachedCapabilities
 from brokers.polling.responses.types import NodeReport, Scrape
-from brokers.polling.snapshot.events import PolledBroker
+from brokers.polling.snapshot.events import UPTIME_AGE_MS, PolledBroker
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.prometheus.verification import PrometheusVerifier, Verdict
@@ -18,8 +18,6 @@ from brokers.registry.connections import BrokerClients
 logger = logging.getLogger(__name__)
 
 _RECHECK_MS = 60_000
-# A reported uptime can be this stale.
-_UPTIME_AGE_MS = 10_000
 
 
 def is_recheck_due(cached: CachedCapabilities, before: PolledBroker | None, scrape: Scrape, now_ms: int) -> bool:
@@ -32,7 +30,7 @@ def is_recheck_due(cached: CachedCapabilities, before: PolledBroker | None, scra
 
 def has_start_time_changed(before: PolledBroker, nodes: Iterable[NodeReport], at_ms: int) -> bool:
     return any(
-        abs(at_ms - node.uptime_s * 1000 - started_ms) > _UPTIME_AGE_MS
+        abs(at_ms - node.uptime_s * 1000 - started_ms) > UPTIME_AGE_MS
         for node in nodes
         if node.name in before.nodes and (started_ms := before.nodes[node.name].started_ms) is not None
     )

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.rabbitmq.errors import ErrorKind
-from brokers.registry.services import SHARE
+from brokers.registry.settings import SHARE
 
 
 class Tier(StrEnum):

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from brokers.core.text.wording import join_as_english_list
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import METRICS, STOCKS, Kind
 from brokers.polling.responses.families import QUEUE_COUNTERS, VHOST_COUNTERS
@@ -47,7 +48,7 @@ def explain_poll_failures(untold: Mapping[str, str], silent: Iterable[str], *, e
         details |= dict.fromkeys(list_metrics_that_need_api_path(path, exposed=exposed), detail)
     missing = tuple(silent)
     if missing:
-        detail = f"{_join_names(missing)} didn't respond, so cluster totals are incomplete."
+        detail = f"{join_as_english_list(missing)} didn't respond, so cluster totals are incomplete."
         sums = {f"{kind}.{metric.name}" for kind in (Kind.BROKER, Kind.VHOST) for metric in METRICS[kind]}
         unaffected = {f"{Kind.BROKER}.{name}" for name in ("vhosts", "exchanges", "nodes", "nodes_running")}
         details |= dict.fromkeys(sums - unaffected, detail)
@@ -63,7 +64,8 @@ def explain_incomplete_totals(queues: int, down: Sequence[str], starting: Sequen
         return {}
     cause = f"{queues:,} {'queue is' if queues == 1 else 'queues are'} unavailable"
     if nodes := down or starting:
-        cause += f" while {_join_names(nodes)} {'is' if len(nodes) == 1 else 'are'} {'down' if down else 'starting'}"
+        names = join_as_english_list(nodes)
+        cause += f" while {names} {'is' if len(nodes) == 1 else 'are'} {'down' if down else 'starting'}"
     metrics = (f"{kind}.{name}" for kind in (Kind.BROKER, Kind.VHOST) for name in STOCKS)
     return dict.fromkeys(metrics, f"{_INCOMPLETE}: {cause}.")
 
@@ -75,10 +77,6 @@ def redact_cluster_details(reasons: Mapping[str, str]) -> dict[str, str]:
     """
     incomplete = (metric for metric, reason in reasons.items() if reason.startswith(_INCOMPLETE))
     return dict.fromkeys(incomplete, f"{_INCOMPLETE}: some queues are unavailable.")
-
-
-def _join_names(names: Sequence[str]) -> str:
-    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 def explain_metrics_skipped_on_large_broker(snapshot: Snapshot) -> dict[str, str]:

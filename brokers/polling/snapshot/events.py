@@ -13,7 +13,7 @@ from brokers.core.severity import Severity
 # Stored instead of a severity if the event ends a fault.
 _RECOVERED: Final = "ok"
 # A reported uptime can be this stale, so the computed start time varies by this much between polls.
-_UPTIME_AGE_MS = 10_000
+UPTIME_AGE_MS = 10_000
 
 
 class EventKind(StrEnum):
@@ -213,7 +213,7 @@ def _has_restarted(before: PolledNode, after: PolledNode) -> bool:
     """
     if before.started_ms is None or after.started_ms is None or after.running is False:
         return False
-    return after.started_ms > max(before.started_ms + _UPTIME_AGE_MS, before.said_ms - _UPTIME_AGE_MS)
+    return after.started_ms > max(before.started_ms + UPTIME_AGE_MS, before.said_ms - UPTIME_AGE_MS)
 
 
 def _format_duration(span_ms: int) -> str:
