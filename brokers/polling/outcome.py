@@ -235,11 +235,9 @@ def _get_capability_fields_after_failure(poll: PollContext, kind: str) -> dict[s
         )
         return _get_capability_fields_to_save(poll)
     cached = decode_capabilities(poll.broker.poll_state.capabilities)
-    return (
-        {"capabilities": msgspec.json.encode(update_capabilities_after_failed_poll(cached))}
-        if cached is not None
-        else {}
-    )
+    if cached is None:
+        return {}
+    return {"capabilities": msgspec.json.encode(update_capabilities_after_failed_poll(cached))}
 
 
 def _write_events(broker_id: int, at_ms: int, happened: Iterable[Event]) -> None:

@@ -80,11 +80,9 @@ class PollContext:
 
         The result also records the broker's channel count. Pass NaN as `channels` to keep the previous count.
         """
-        return (
-            update_last_fetches(self.plan, self.previous_fetch_times, self.due, self.calls, self.began_ms, channels)
-            if self.plan
-            else self.previous_fetch_times
-        )
+        if self.plan is None:
+            return self.previous_fetch_times
+        return update_last_fetches(self.plan, self.previous_fetch_times, self.due, self.calls, self.began_ms, channels)
 
     @property
     def has_streams(self) -> bool | None:

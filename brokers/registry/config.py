@@ -34,11 +34,8 @@ def register_brokers_from_config(text: str, around: Around = nullcontext) -> lis
     except FileError as error:
         return [_build_failed_registration(f"{SETTING}: {error}")]
     if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
-        return [
-            _build_failed_registration(
-                f'{SETTING} must be a list, such as [{{"name": "orders", "management_url": "http://…"}}].'
-            )
-        ]
+        message = f'{SETTING} must be a list, such as [{{"name": "orders", "management_url": "http://…"}}].'
+        return [_build_failed_registration(message)]
     results = []
     names = [str(entry.get("name") or "").strip() for entry in entries]
     for number, (name, entry) in enumerate(zip(names, entries, strict=True), 1):

@@ -81,10 +81,8 @@ def explain_pattern_mistake(pattern: str, entry: str = "") -> str:
     elif pattern.count("{") != pattern.count("}"):
         return "Braces don't list alternatives. Write each pattern in full."
     elif "#" in pattern or "%" in pattern:
-        reason, globs = (
-            "The wildcards are * and ?.",
-            ["/" if pattern.upper() == "%2F" else re.sub("[#%]", "*", pattern)],
-        )
+        reason = "The wildcards are * and ?."
+        globs = ["/" if pattern.upper() == "%2F" else re.sub("[#%]", "*", pattern)]
     else:
         return ""
     quoted = ", ".join(f'"{glob}"' for glob in globs)

@@ -218,20 +218,15 @@ def _fetch_channels(declared: BrokerDefinitions, asking: _DefinitionsFetcher, ch
 def _fetch_client_details(declared: BrokerDefinitions, asking: _DefinitionsFetcher) -> None:
     consumers, channels = declared.consumers, declared.channels
     if consumers and channels:
-        declared.stuck = (
-            asking.fetch_or_record_error(
-                "its consumers’ channels", partial(find_stuck_consumers, asking.api, consumers, channels)
-            )
-            or {}
-        )
+        find_stuck = partial(find_stuck_consumers, asking.api, consumers, channels)
+        declared.stuck = asking.fetch_or_record_error("its consumers’ channels", find_stuck) or {}
     listed = summarize_publishers(channels, 0)
     # Without the channel list, the broker has too many connections to list, too.
     needed = {consumer.channel.connection_name for consumer in consumers or ()} if channels is not None else set()
     needed |= {channel.connection for channel in listed.behind}
     if listed.waiting or listed.without_confirms or needed - {None, ""} - declared.connections.keys():
-        declared.connections = (
-            asking.fetch_or_record_error("its connections", partial(fetch_clients_by_connection, asking.api)) or {}
-        )
+        fetch_clients = partial(fetch_clients_by_connection, asking.api)
+        declared.connections = asking.fetch_or_record_error("its connections", fetch_clients) or {}
 
 
 def _fetch_stream_consumers(declared: BrokerDefinitions, asking: _DefinitionsFetcher) -> None:

@@ -321,11 +321,9 @@ def _build_queue_detail(
     if effective is None:
         # Up to 4.0, the lightweight queue list has the policy name but not the operator policy or the effective
         # definition.
-        matched = (
-            policy.find_matching_policy(operators, queue.vhost, queue.name, queue.type, version=version)
-            if operators
-            else None
-        )
+        matched = None
+        if operators:
+            matched = policy.find_matching_policy(operators, queue.vhost, queue.name, queue.type, version=version)
         operator = operator or (matched.name if matched else None)
         effective = policy.merge_policy_definitions(own.keys if own else {}, matched.keys if matched else {})
     applied = (own, *(one for one in operators if one.name == operator))

@@ -50,10 +50,8 @@ def locate_prometheus_endpoints(
     candidates = [address for several in addresses.values() for address in several]
     answers: Answers = identify_nodes(clients.prometheus, candidates, LIMITS, measured)
     if len(cached.members) > 1:
-        answers = {
-            **answers,
-            **_detect_load_balancers(clients, _find_possible_load_balancer_urls(addresses), answers, measured),
-        }
+        shared = _find_possible_load_balancer_urls(addresses)
+        answers = {**answers, **_detect_load_balancers(clients, shared, answers, measured)}
     unfit = cached.unfit | {
         address: format_error_with_remedy(error)
         for address, error in answers.items()

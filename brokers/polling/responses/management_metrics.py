@@ -48,10 +48,8 @@ def extract_queue_metrics(queues: list[Queue] | None, *, counted: bool) -> Objec
     """
     if queues is None:
         return None
-    ready, unacked = (
-        _to_float_array(queue.messages_ready for queue in queues),
-        _to_float_array(queue.messages_unacknowledged for queue in queues),
-    )
+    ready = _to_float_array(queue.messages_ready for queue in queues)
+    unacked = _to_float_array(queue.messages_unacknowledged for queue in queues)
     stats = [queue.stats for queue in queues]
     counters = _extract_message_counters(stats, counted=counted)
     auto_acked = _to_float_array((counts.deliver_no_ack or 0) + (counts.get_no_ack or 0) for counts in stats)

@@ -198,10 +198,8 @@ def _discard_counters_if_broker_replaced(scrape: Scrape, nodes: Table, base: Cou
     if base.frame is None or base.parts is None:
         return base
     passed_s = (scrape.at_ms - base.frame.at_ms) / 1000
-    uptime, then = (
-        nodes.column("uptime"),
-        get_metric_values_for_objects(base.frame.table(Kind.NODE), nodes.slots, "uptime"),
-    )
+    uptime = nodes.column("uptime")
+    then = get_metric_values_for_objects(base.frame.table(Kind.NODE), nodes.slots, "uptime")
     with np.errstate(invalid="ignore"):
         others = (uptime > passed_s + _UPTIME_AGE_S) & (np.abs(uptime - then - passed_s) > _UPTIME_AGE_S)
     return replace(base, parts=RawCounters()) if others.any() else base

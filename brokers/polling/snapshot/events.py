@@ -190,18 +190,11 @@ def _detect_node_events(name: str, before: PolledNode, after: PolledNode) -> lis
             events.append(Event(over, _RECOVERED, over_says.format(node=name), name))
     lost = sorted(set(after.partitions or ()) - set(before.partitions or ()))
     if lost:
-        events.append(
-            Event(
-                EventKind.PARTITION,
-                Severity.CRITICAL,
-                f"Network partition: {name} can't reach {', '.join(lost)}.",
-                name,
-            )
-        )
+        title = f"Network partition: {name} can't reach {', '.join(lost)}."
+        events.append(Event(EventKind.PARTITION, Severity.CRITICAL, title, name))
     if before.partitions and after.partitions == ():
-        events.append(
-            Event(EventKind.PARTITION_HEALED, _RECOVERED, f"Node {name} can reach all other nodes again.", name)
-        )
+        title = f"Node {name} can reach all other nodes again."
+        events.append(Event(EventKind.PARTITION_HEALED, _RECOVERED, title, name))
     return events
 
 

@@ -121,12 +121,10 @@ def _build_table_from_scrape(
     if counters_exposed and scrape.asked_counters:
         for name, families in QUEUE_COUNTERS.items():
             counts = sum_across_nodes(scrape.exposed, labels, Kind.QUEUE, families, slots)
+            is_zero = np.isnan(counts) & is_reported & counted
+            counts = np.where(is_zero, 0.0, counts)
             # Any node may contribute to any queue's counter.
-            columns[name] = (
-                np.full(len(slots), np.nan)
-                if scrape.silent
-                else _fill_missing_counters_with_zero(counts, is_reported if counted else None)
-            )
+            columns[name] = np.full(len(slots), np.nan) if scrape.silent else counts
     elif listed is not None:
         is_reported = _merge_management_api_metrics(columns, is_reported, listed.table, slots, scrape)
     leaders = {node: int((own >= 0).sum()) - int(np.isin(own, deleted).sum()) for node, own in led.items()}
@@ -156,16 +154,6 @@ def _merge_management_api_metrics(
     for name in from_list.keys() - set(QUEUE_COUNTERS):
         columns[name] = np.where(is_reported, columns.get(name, nothing), from_list[name])
     return is_reported | ~np.isnan(columns["ready"])
-
-
-def _fill_missing_counters_with_zero(
-    counts: NDArray[np.float64], is_reported: NDArray[np.bool_] | None
-) -> NDArray[np.float64]:
-    """Replace NaN counts with zero for the queues that the broker reported.
-
-    If the mask `is_reported` is None, return the counts unchanged.
-    """
-    return counts if is_reported is None else np.where(np.isnan(counts) & is_reported, 0.0, counts)
 
 
 def _collect_gauges(

@@ -63,14 +63,10 @@ def build_vhost_table(
         blind = np.array([_is_vhost_unreadable(vhosts[slot].detail) for slot in slots.tolist()], dtype=np.bool_)
         columns = {name: np.where(blind, np.nan, values) for name, values in columns.items()}
     if reading.counters_exposed:
+        exchange_home = labels.get_vhost_ids(placing.to_int64(exchanges.slots), Kind.EXCHANGE)
         for names, table, kind, where in (
             (VHOST_BY_QUEUE, queues.table, Kind.QUEUE, home),
-            (
-                VHOST_BY_EXCHANGE,
-                exchanges,
-                Kind.EXCHANGE,
-                labels.get_vhost_ids(placing.to_int64(exchanges.slots), Kind.EXCHANGE),
-            ),
+            (VHOST_BY_EXCHANGE, exchanges, Kind.EXCHANGE, exchange_home),
         ):
             grown = growth.compute_counter_increase_per_object(
                 table, kind, names, base, reading, scrape, labels, restarted

@@ -104,10 +104,8 @@ def _has_any_consumer_count_changed(labels: LabelCache, last: Snapshot | None, n
     if last is None:
         return False
     table = now.table(Kind.QUEUE)
-    earlier, consumers = (
-        get_metric_values_for_objects(last.table(Kind.QUEUE), table.slots, "consumers"),
-        table.column("consumers"),
-    )
+    earlier = get_metric_values_for_objects(last.table(Kind.QUEUE), table.slots, "consumers")
+    consumers = table.column("consumers")
     changed = ~np.isnan(earlier) & ~np.isnan(consumers) & (earlier != consumers)
     return bool(len(labels.select_lasting_queue_ids(table.slots[changed])))
 
