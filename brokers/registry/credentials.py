@@ -38,9 +38,8 @@ class DecryptionError(Exception):
     """Stored data can't be decrypted with any of this installation's keys."""
 
 
-def encrypt_secrets(secrets: Secrets, keys: Sequence[str] | None = None) -> bytes:
-    """Serialize a broker's secrets and encrypt them with the first of `keys` (default: WARREN_SECRET_KEYS)."""
-    return get_fernet(keys).encrypt(msgspec.json.encode({name: getattr(secrets, name) for name in SECRETS}))
+def encrypt_secrets(secrets: Secrets) -> bytes:
+    return get_fernet().encrypt(msgspec.json.encode({name: getattr(secrets, name) for name in SECRETS}))
 
 
 def decrypt_secrets(broker: Broker) -> Secrets:

@@ -58,9 +58,9 @@ def parse_time_ms(value: object, zone: dt.tzinfo | None = None, *, latest: bool 
     return at_ms
 
 
-def parse_time(value: object, zone: dt.tzinfo | None = None, *, latest: bool = False) -> dt.datetime:
+def parse_time(value: object, zone: dt.tzinfo | None = None) -> dt.datetime:
     """Like `parse_time_ms`, but return a datetime."""
-    return (_EPOCH + parse_time_ms(value, zone, latest=latest) * _MILLISECOND).astimezone(zone or dt.UTC)
+    return (_EPOCH + parse_time_ms(value, zone) * _MILLISECOND).astimezone(zone or dt.UTC)
 
 
 def parse_date(value: object, zone: dt.tzinfo = dt.UTC) -> dt.date:

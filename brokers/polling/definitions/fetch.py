@@ -106,19 +106,15 @@ class _LimitExceededError(BrokerError):
 
 
 def fetch_definitions(
-    clients: BrokerClients,
-    *,
-    known_connections: Mapping[str, Client] | None = None,
-    deadline_s: float = DEADLINE_S,
-    max_bytes: int = MAX_BYTES,
+    clients: BrokerClients, *, known_connections: Mapping[str, Client] | None = None
 ) -> BrokerDefinitions:
     """Fetch all definitions. Failed requests are skipped and recorded in `remarks`.
 
     Raises BrokerError if no request succeeds, for example if the broker is unreachable or rejects the credentials.
     """
     declared = BrokerDefinitions(connections=known_connections or {})
-    ends = clock.monotonic() + deadline_s
-    left = max_bytes
+    ends = clock.monotonic() + DEADLINE_S
+    left = MAX_BYTES
 
     def record_request_stats(cost: RequestStats) -> None:
         nonlocal left
@@ -127,13 +123,13 @@ def fetch_definitions(
         if clock.monotonic() > ends:
             raise _LimitExceededError(
                 ErrorKind.TOO_SLOW,
-                f"{clients.endpoint.address} did not report its definitions within {deadline_s:g} s.",
+                f"{clients.endpoint.address} did not report its definitions within {DEADLINE_S:g} s.",
                 "Check the broker's load and the network.",
             )
         if left < 0:
             raise _LimitExceededError(
                 ErrorKind.TOO_LARGE,
-                f"{clients.endpoint.address} sent more than {max_bytes // (1024 * 1024):,} MB of definitions.",
+                f"{clients.endpoint.address} sent more than {MAX_BYTES // (1024 * 1024):,} MB of definitions.",
                 "Check that the URL points to RabbitMQ, and check any proxy in between.",
             )
 
