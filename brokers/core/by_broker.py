@@ -10,10 +10,7 @@ _all: list[BrokerCache[object]] = []
 
 
 class BrokerCache[T](dict[int, T]):
-    """A dict keyed by broker ID.
-
-    The optional `make` callback creates missing entries. The optional `end` callback is called with each evicted entry.
-    """
+    """A dict keyed by broker ID. `make` creates missing entries, and `end` is called with each evicted entry."""
 
     def __init__(self, make: Callable[[int], T] | None = None, end: Callable[[T], object] | None = None) -> None:
         super().__init__()
@@ -41,7 +38,6 @@ def clear_broker_caches(broker_id: int | None = None) -> None:
 
 
 def evict_removed_brokers(broker_ids: Collection[int]) -> None:
-    """Remove the cache entries of all brokers that are not in `broker_ids`."""
     for cache in _all:
         for gone in [broker_id for broker_id in list(cache) if broker_id not in broker_ids]:
             cache.evict(gone)

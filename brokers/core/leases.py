@@ -32,10 +32,7 @@ class Lease:
         return self._update(self.token, clock.now_ms() + self.span_ms, changes)
 
     def release(self, **changes: Any) -> bool:
-        """Release the lease and update the row with the field values in `changes`.
-
-        If another process has taken over, do nothing and return False.
-        """
+        """Release the lease and update the row with `changes`. If another process has taken over, only return False."""
         return self._update("", 0, changes)
 
     def acquire(self, now: int, where: Q, changes: dict[str, Any], longest_span_ms: int = 0) -> bool:

@@ -185,10 +185,7 @@ def _validate_json_tokens(text: str, start: tuple[int, int]) -> None:
 
 
 def _describe_token_problem(token: re.Match[str], open_keys: list[set[str]]) -> str:
-    """Return an error message if a JSON token is invalid, otherwise "".
-
-    `open_keys` holds the keys seen so far at each nesting level, to detect duplicates.
-    """
+    """Return why a JSON token is invalid, or "". `open_keys` holds the keys seen so far at each nesting level."""
     if token[0] in {"{", "["}:
         open_keys.append(set())
         return f"nested too deeply (more than {MAX_DEPTH} levels)" if len(open_keys) > MAX_DEPTH else ""

@@ -10,8 +10,6 @@ RunFunction = Callable[[RunningJob], None]
 
 @dataclass(frozen=True, slots=True)
 class JobKind:
-    """A type of background job, with the function that runs it and the time limit for each of its steps."""
-
     run: RunFunction
     longest_step_s: float
     list_needed_ids: Callable[[], Collection[int]]

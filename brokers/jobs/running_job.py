@@ -21,8 +21,6 @@ SYNC_S = 0.5
 
 
 class Reason(StrEnum):
-    """The reason a job stopped early."""
-
     PAUSED = "paused"
     CANCELLED = "cancelled"
     WAITING = "waiting"
@@ -116,10 +114,7 @@ class RunningJob:
         raise StopJob(Reason.PAUSED)
 
     def require_confirmation(self, detail: str) -> None:
-        """Suspend the job until a user confirms it. Do nothing if a user has already confirmed it.
-
-        `detail` is the prompt that the user sees.
-        """
+        """Suspend the job with the prompt `detail`, unless a user has already confirmed it."""
         if not self.job.confirmed:
             self.detail = detail
             raise StopJob(Reason.WAITING)

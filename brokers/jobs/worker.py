@@ -89,10 +89,7 @@ def run_job_now(job_id: int) -> None:
 
 
 def run_job(job_id: int, lease: Lease, ending: threading.Event, paced: threading.Event | None = None) -> None:
-    """Run a job that this worker has claimed, and save the outcome.
-
-    Raises OperationalError if the database is down.
-    """
+    """Run a job that this worker has claimed, and save the outcome. Raises OperationalError if the database is down."""
     job = Job.objects.select_related("broker").get(pk=job_id)
     if job.interruptions > MOST_INTERRUPTIONS:
         detail = (

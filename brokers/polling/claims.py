@@ -27,8 +27,6 @@ READINGS_AT_ONCE = 4
 
 
 class PollType(StrEnum):
-    """The type of poll that a claim covers: metrics or definitions."""
-
     METRICS = "tick"
     DEFINITIONS = "definitions"
 
@@ -72,7 +70,6 @@ def list_broker_ids_due_for_poll(now_ms: int, poll_type: PollType = PollType.MET
 
 
 def count_refreshes_that_can_start(now_ms: int) -> int:
-    """Return how many more definitions refreshes can start without exceeding the concurrency limit."""
     under_way = PollState.objects.exclude(_build_unclaimed_filter(PollType.DEFINITIONS, now_ms)).count()
     return max(0, READINGS_AT_ONCE - under_way)
 
@@ -114,10 +111,7 @@ def compute_next_due_ms(due_ms: int, now_ms: int, cadence_ms: int) -> int:
 
 
 def is_claim_valid(broker_id: int, token: str, now_ms: int, poll_type: PollType = PollType.METRICS) -> bool:
-    """Return whether `token` still holds the claim on the broker.
-
-    Return False if the claim has expired or the broker is paused.
-    """
+    """Return whether `token` still holds the claim. It doesn't if the claim has expired or the broker is paused."""
     return _select_claimed(broker_id, token, now_ms, poll_type).exists()
 
 

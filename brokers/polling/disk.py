@@ -49,10 +49,7 @@ class DiskSpace:
 
     @property
     def detail(self) -> str:
-        """A warning about low disk space, or "" if there is enough.
-
-        The warning reveals the path of the data directory, so be careful who sees it.
-        """
+        """A warning about low disk space, or "". It reveals the data directory's path, so be careful who sees it."""
         if not self.is_low:
             return ""
         return (

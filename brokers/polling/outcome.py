@@ -47,18 +47,13 @@ class PollOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PollFailure:
-    """The error kind, message and suggested remedy of a failed poll."""
-
     kind: str
     detail: str
     remedy: str = ""
 
 
 def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
-    """Store a successful poll and return its snapshot ID.
-
-    If this worker has lost its claim on the broker, store nothing and return None.
-    """
+    """Store a successful poll and return its snapshot ID. If the claim was lost, store nothing and return None."""
     broker, state = poll.broker, poll.broker.poll_state
     before = events.decode_polled_broker(state.facts)
     happened = events.detect_reachability_events(
@@ -112,25 +107,18 @@ def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
 
 
 def _get_adjusted_poll_interval_ms(poll: PollContext) -> int:
-    """Return the effective poll interval if it is longer than the configured one, and 0 otherwise.
-
-    Warren lengthens the interval for large brokers.
-    """
+    """Return the poll interval if Warren lengthened it for a large broker, and 0 otherwise."""
     return poll.effective_interval_ms if poll.effective_interval_ms > poll.configured_interval_ms else 0
 
 
 def _store_metric_intervals(poll: PollContext) -> None:
-    """Store the poll interval of each metric that is not collected in every poll.
-
-    The interval determines how long the metric's last value stays valid.
-    """
+    """Store the interval of each metric that is not in every poll. It determines how long the last value is valid."""
     intervals = get_metric_intervals(poll.plan) if poll.plan else {}
     if intervals != poll.broker.read_every_ms:
         Broker.objects.filter(id=poll.broker.id).update(read_every_ms=intervals)
 
 
 def store_failure(poll: PollContext, failure: PollFailure) -> PollOutcome:
-    """Record a failed poll and its cause."""
     broker, state = poll.broker, poll.broker.poll_state
     ended_ms = clock.now_ms()
     failures = state.failures + 1
@@ -259,10 +247,7 @@ def _write_events(broker_id: int, at_ms: int, happened: Iterable[Event]) -> None
 
 
 def _has_deleted_queue_reappeared(built: BuiltSnapshot, broker_id: int) -> bool:
-    """Return whether a lasting queue that was deleted is reporting metrics again.
-
-    Such a queue was redeclared, possibly with a different definition.
-    """
+    """Return whether a lasting queue that was deleted reports metrics again. Its definition may have changed."""
     labels = get_label_cache(broker_id)
     gone = labels.get_deleted_object_ids(Kind.QUEUE)
     reappeared = gone[np.isin(gone, built.frame.table(Kind.QUEUE).slots)]

@@ -28,8 +28,6 @@ class ClaimLostError(Exception):
 
 @dataclass(slots=True)
 class PollContext:
-    """The state shared by the steps of one poll."""
-
     broker: Broker
     token: str
     began_ms: int
@@ -57,7 +55,6 @@ class PollContext:
 
     @property
     def configured_interval_ms(self) -> int:
-        """The configured poll interval."""
         return self.broker.cadence_s * 1000
 
     @property
@@ -76,10 +73,7 @@ class PollContext:
         return self.plan.every_ms[Tier.DEPTH] if self.plan else self.configured_interval_ms
 
     def get_updated_fetch_times(self, channels: float) -> LastFetches:
-        """Return when each group of metrics was last fetched, taking this poll into account.
-
-        The result also records the broker's channel count. Pass NaN as `channels` to keep the previous count.
-        """
+        """Return the fetch times including this poll's. If the count `channels` is NaN, the previous one is kept."""
         if self.plan is None:
             return self.previous_fetch_times
         return update_last_fetches(self.plan, self.previous_fetch_times, self.due, self.calls, self.began_ms, channels)
@@ -95,27 +89,18 @@ class PollContext:
         return count_polled_objects(get_label_cache(self.broker.id).directory)
 
     def renew_claim_if_needed(self) -> None:
-        """Extend this worker's claim on the broker if the poll is taking a long time.
-
-        Raises `ClaimLostError` if the claim was already lost.
-        """
+        """Extend the claim if the poll is taking a long time. Raises `ClaimLostError`."""
         if clock.now_ms() - self.held_ms > _QUICK_MS:
             self.renew_claim()
 
     def renew_claim(self, span_ms: int = 0) -> None:
-        """Extend this worker's claim on the broker by the normal poll duration plus `span_ms`.
-
-        Raises `ClaimLostError` if the claim was already lost.
-        """
+        """Extend the claim by the normal poll duration plus `span_ms`. Raises `ClaimLostError`."""
         if not extend_claim(self.broker.id, self.token, clock.now_ms(), POLL_SPAN_MS + span_ms):
             raise ClaimLostError
         self.held_ms = clock.now_ms()
 
     def summarize_poll_costs(self, built: BuiltSnapshot | None, answer_to_row_ms: int | None) -> PollCosts:
-        """Return the request statistics and CPU time of the poll so far.
-
-        `built` is the new snapshot, or None if the poll failed.
-        """
+        """Return the request statistics and CPU time of the poll so far. `built` is None if the poll failed."""
         rows = {str(kind): len(table.slots) for kind, table in built.frame.tables.items()} if built else {}
         return PollCosts(
             plan=self.plan.details if self.plan else (),

@@ -29,10 +29,7 @@ _TASKS = {PollType.METRICS: POLL_TASK, PollType.DEFINITIONS: DEFINITIONS_TASK}
 
 
 def dispatch() -> int:
-    """Claim and enqueue every poll that is due, and return the number enqueued.
-
-    Nothing is enqueued while the disk is full.
-    """
+    """Claim and enqueue every poll that is due, unless the disk is full. Return the number enqueued."""
     short = disk.get_disk_space().detail
     if short:
         logger.error("%s %s", short, disk.REMEDY)

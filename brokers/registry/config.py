@@ -73,10 +73,7 @@ def _register_broker_from_entry(name: str, entry: dict[str, Any], around: Around
 
 
 def _merge_settings(stored: dict[str, Any], entry: dict[str, Any]) -> dict[str, Any]:
-    """Merge a config entry into a broker's stored settings.
-
-    If the entry has credentials for one sign-in method, the stored credentials for the other methods are cleared.
-    """
+    """If the entry has credentials for one sign-in method, clear the stored credentials for the other methods."""
     unused = [
         method for method in _SIGN_IN_METHODS if not any(entry[field] for field in entry if field.startswith(method))
     ]
@@ -86,10 +83,7 @@ def _merge_settings(stored: dict[str, Any], entry: dict[str, Any]) -> dict[str, 
 
 
 def _load_values_from_files(entry: dict[str, Any]) -> dict[str, Any]:
-    """Return a config entry with each `*_file` field replaced by the contents of that file.
-
-    For example, `password_file` becomes `password`.
-    """
+    """Replace each `*_file` field with the file's contents, so that `password_file` becomes `password`."""
     known = [field.name for field in fields(BrokerInput)]
     values = {}
     for key, value in entry.items():

@@ -56,7 +56,6 @@ class BrokerClients:
     bodies: ParsersByUrl = field(default_factory=ParsersByUrl)
 
     def close(self) -> None:
-        """Close every pooled connection."""
         for client in (self.management, self.patient, self.prometheus, self.patient_prometheus, self.acting):
             client.close()
 
@@ -101,11 +100,7 @@ def get_http_clients(broker: Broker) -> BrokerClients:
 
 
 def get_management_user_client(broker: Broker) -> Client:
-    """Return an API client that signs in as the broker's management user.
-
-    If no management user is configured, the client signs in as the monitoring user. Raises BrokerError if the client
-    can't be created, for example because the stored credentials can't be decrypted.
-    """
+    """Return an API client that signs in as the management user, or else the monitoring user. Raises BrokerError."""
     return get_http_clients_or_raise(broker).acting
 
 

@@ -91,11 +91,7 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def is_dead_letter_queue(self) -> bool:
-        """Whether this is a dead-letter queue.
-
-        A manual override takes precedence. Without one, this is true if other queues dead-letter to this queue or if it
-        is named like a dead-letter queue.
-        """
+        """Whether other queues dead-letter to this queue or its name suggests so, unless a user has overridden that."""
         if self.dead_letter_override is not None:
             return self.dead_letter_override
         return bool(self.dead_letters_of) or self.named_like_dlq
@@ -118,10 +114,7 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
         )
 
     def with_dead_letter_override(self, override: bool | None) -> QueueDetail:
-        """Return a copy that is manually marked as a dead-letter queue (True) or an ordinary queue (False).
-
-        Pass None to restore automatic detection.
-        """
+        """Return a copy marked as a dead-letter queue (True), an ordinary queue (False) or for detection (None)."""
         sources = self.all_source_queues
         is_ignored = sources.count > 0 and (self.fed_by_publishers if override is None else not override)
         shown = SourceQueues((), 0) if is_ignored else sources
@@ -136,8 +129,6 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ExchangeDetail(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An exchange's definition."""
-
     type: str | None = None
     durable: bool | None = None
     auto_delete: bool | None = None

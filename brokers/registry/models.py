@@ -134,10 +134,7 @@ class ObjectRevision(models.Model):
 
 
 class DeadLetterOverride(models.Model):
-    """Manually marks a queue as a dead-letter queue or as an ordinary queue.
-
-    The override persists if the queue is deleted and declared again.
-    """
+    """Marks a queue as a dead-letter queue or an ordinary queue, even after it is deleted and declared again."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="dead_letter_overrides")
     vhost = models.CharField(max_length=255)

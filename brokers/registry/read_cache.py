@@ -22,10 +22,7 @@ from brokers.registry.models import Broker
 
 @dataclass(frozen=True)
 class Entry[V]:
-    """A cached value, with the start and end times of the request that fetched it.
-
-    `outdated` is true if the entry was invalidated because something changed on the broker.
-    """
+    """A cached value, with the times of its request. `outdated` means that a change on the broker invalidated it."""
 
     value: V
     began_ms: int
@@ -34,7 +31,6 @@ class Entry[V]:
 
     @property
     def seconds_to_load(self) -> float:
-        """How long it took to fetch the value, in seconds."""
         return (self.ended_ms - self.began_ms) / 1000
 
     @property
@@ -72,16 +68,11 @@ class ReadCache[V]:
     def get(
         self, broker: Broker, read: Callable[[], V], key: Hashable = None, fresh_s: MaxAge[V] | None = None
     ) -> Entry[V]:
-        """Return the cached entry if it is fresh. Otherwise, call `read` and cache its result.
-
-        Exceptions from `read` propagate and aren't cached.
-        """
+        """Return the entry if it is fresh, or else cache the result of `read`. Exceptions propagate uncached."""
         return self._load(self._brokers[broker.pk], (broker.revision, key), read, fresh_s or self.fresh_s)
 
     def peek(self, broker: Broker, key: Hashable = None) -> Entry[V] | None:
-        """Return the cached entry, even if it is stale, or None if there is none. This never queries the broker or
-        blocks.
-        """
+        """Return the cached entry, even if it is stale, or None. This never queries the broker or blocks."""
         entry = self._brokers[broker.pk].entries.get((broker.revision, key))
         return entry if entry and entry.age_seconds <= self.keep_s(entry) else None
 

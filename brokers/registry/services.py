@@ -67,10 +67,7 @@ class RegistrationOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """The result of registering a broker that is configured in an environment variable.
-
-    If the registration failed, `detail` holds the error message.
-    """
+    """The result of registering a broker from an environment variable. `detail` is the error message, if any."""
 
     name: str
     outcome: RegistrationOutcome
@@ -157,7 +154,6 @@ def pause_broker(broker_id: int) -> None:
 
 
 def resume_broker(broker_id: int) -> None:
-    """Resume polling a paused broker."""
     Broker.objects.filter(id=broker_id, paused=True).update(paused=False, revision=F("revision") + 1)
 
 
@@ -232,10 +228,7 @@ def _register_broker_from_url(number: int, address: str, around: Around) -> Regi
 
 
 def _get_updated_settings(broker: Broker, settings: BrokerInput) -> BrokerInput | None:
-    """Return the broker's stored settings, updated with the URL and credentials from `settings`.
-
-    Return None if the update would change nothing.
-    """
+    """Return the stored settings with the URL and credentials from `settings`, or None if nothing would change."""
     stored = load_settings_for_update(broker)
     changed = replace(stored, management_url=settings.management_url)
     if settings.username:
@@ -249,10 +242,7 @@ def _raise_if_invalid(settings: BrokerInput, broker_id: int | None) -> None:
 
 
 def _describe_url_errors(addresses: Iterable[str], what: str, read: Callable[[str, str], object]) -> str:
-    """Validate each URL by calling `read`, and return all error messages joined into one string.
-
-    `read` must raise BrokerError if the URL is invalid.
-    """
+    """Return the error messages of all URLs as one string. `read` must raise BrokerError for an invalid URL."""
     return " ".join(filter(None, (_describe_url_error(address, what, read) for address in addresses)))
 
 

@@ -118,11 +118,7 @@ NO_OAUTH: dict[str, Any] = {field.name: "" for field in fields(BrokerInput) if f
 
 
 def load_broker_settings(broker: Broker, secrets: Secrets | None = None) -> BrokerInput:
-    """Return a broker's stored settings, including its decrypted secrets.
-
-    If `secrets` is given, it replaces the stored secrets. Otherwise, DecryptionError is raised if they can't be
-    decrypted.
-    """
+    """Return a broker's settings with `secrets`, or else its decrypted ones. Raises DecryptionError."""
     credentials = decrypt_secrets(broker) if secrets is None else secrets
     stored = {name: getattr(broker, name) for name in COLUMNS}
     # Stored URLs never contain credentials, but older ones may have an @ in the path, which would be misread as such.

@@ -30,10 +30,7 @@ class ObjectName(NamedTuple):
 
 
 def is_storable_name(name: ObjectName) -> bool:
-    """Return whether a name is short enough to store.
-
-    AMQP names have at most 255 bytes, but the management API can create vhosts with names of any length.
-    """
+    """AMQP names have at most 255 bytes, but the management API can create vhosts with names of any length."""
     within = max(len(name.vhost), len(name.name)) <= _CHARACTERS
     return within and len(name.vhost.encode()) + len(name.name.encode()) <= _BYTES
 
@@ -141,11 +138,9 @@ class ObjectIndex:
         )
 
     def get_object_id(self, kind: str, vhost: str, name: str) -> int | None:
-        """Return the ID of the named object, or None."""
         return self.by_name.get(kind, {}).get(ObjectName(vhost, name))
 
     def get_object(self, kind: str, slot: int) -> KnownObject | None:
-        """Return the object with the given ID, or None."""
         return self.by_slot.get(kind, {}).get(slot)
 
 
@@ -164,10 +159,7 @@ def build_deleted_filter(start_ms: int, end_ms: int) -> Q:
 
 
 def assign_object_ids(broker: Broker, kind: str, names: Iterable[ObjectName], now_ms: int) -> None:
-    """Assign a sequential ID to each object in `names` that has never had one.
-
-    Long lists are split across transactions, so that SQLite's write lock is held only briefly.
-    """
+    """Assign a sequential ID to each object that has never had one. Batches keep SQLite's write lock short."""
     for batch in batched(dict.fromkeys(names), BATCH, strict=False):
         _assign_object_ids_in_batch(broker, kind, batch, now_ms)
 

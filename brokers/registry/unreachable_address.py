@@ -36,10 +36,7 @@ def get_unreachable_status(broker: Broker) -> UnreachableAddress | None:
 
 
 def save_unreachable_status(broker: Broker, away: UnreachableAddress | None) -> None:
-    """Record that a broker's management URL is unreachable, or clear the record if `away` is None.
-
-    Nothing is saved if the broker's settings were edited after `broker` was loaded.
-    """
+    """Save the status, or clear it with None. Nothing is saved if the broker was edited after `broker` was loaded."""
     stored = {} if away is None else msgspec.to_builtins(away)
     if stored == broker.away:
         return

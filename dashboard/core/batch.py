@@ -43,20 +43,13 @@ class Batch:
     cache_check: CacheCheck = field(default_factory=CacheCheck)
 
     def add_page(self, audience: Hashable) -> None:
-        """Record that one more page belongs to this batch.
-
-        `audience` identifies the permissions and time zone of the user who is viewing the page.
-        """
+        """`audience` identifies the permissions and time zone of the user who is viewing the page."""
         self.size += 1
         self.sizes[audience] += 1
 
     @contextmanager
     def share_query_results(self, audience: Hashable) -> Iterator[None]:
-        """Return a context manager in which queries share their results with other pages in this batch.
-
-        Results are shared only between pages with the same `audience`, which identifies the viewer's permissions and
-        time zone.
-        """
+        """Within the block, queries share their results with this batch's other pages that have the same `audience`."""
         token = _active.set((self, audience, self.results.setdefault(audience, {})))
         try:
             yield
@@ -75,11 +68,7 @@ def share_results_within_request() -> Iterator[None]:
 
 
 def run_query_once_per_batch[T](key: Hashable, read: Callable[[], T]) -> T:
-    """Return the result of `read()`, calling it only once for all pages in a batch of live updates.
-
-    The result is cached under `key`, and is shared only between users with the same permissions and time zone. Callers
-    must not modify the result.
-    """
+    """Call `read` only once per `key` for all of a batch's pages with the same audience. Don't modify the result."""
     if (active := _active.get()) is None:
         return read()
     batch, audience, results = active
@@ -106,18 +95,12 @@ def is_large_batch() -> bool:
 
 
 def can_share_results_with_many_pages() -> bool:
-    """Return whether many of the pages being updated can share query results with the current page.
-
-    Pages can share results if their viewers have the same permissions and time zone.
-    """
+    """Return whether at least `LARGE` pages of the current batch have the same audience as the current page."""
     return (active := _active.get()) is not None and active[0].sizes[active[1]] >= LARGE
 
 
 def run_query_or_reuse_stale_result[T](key: Hashable, read: Callable[[], T]) -> T:
-    """Run the slow query `read`, or return its previous result if many live pages are being updated at once.
-
-    If the previous result is returned, the query runs later to refresh it.
-    """
+    """Run the slow query `read`. In a large batch, return its previous result instead, and refresh that later."""
     if (active := _active.get()) is None:
         return read()
     batch, audience, _ = active

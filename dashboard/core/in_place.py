@@ -26,10 +26,7 @@ PREFETCH_HEADER: Final = "Warren-Prefetch"
 
 
 def get_dialog_parent_url(request: HttpRequest) -> str:
-    """If the request came from a dialog, return the URL of the page on which the dialog is open.
-
-    Otherwise, return "".
-    """
+    """Return the URL of the page behind the dialog that sent the request, or "" if no dialog did."""
     return sanitize_local_path(request.headers.get(DIALOG_HEADER, ""))
 
 

@@ -23,11 +23,7 @@ def sanitize_search_text(search: str) -> str:
 
 
 def compute_name_match_quality(name: str, search: str) -> MatchQuality | None:
-    """Return how well a name matches the search, or None if it doesn't match.
-
-    An exact match is best, followed by a match that differs only in case, a match at the start of the name, a match at
-    the start of a word, and a match anywhere. Words are separated by any character other than a letter or digit.
-    """
+    """Return None if the name doesn't match. Words are separated by any character other than a letter or digit."""
     if name == search:
         return MatchQuality.EXACT
     folded, needle = name.casefold(), search.casefold()

@@ -26,8 +26,5 @@ class RequestHandler(ASGIHandler):
 
 @receiver(request_finished)
 def _release_database_connections(**_: object) -> None:
-    """Release a request's database connections, because the request's thread ends with it.
-
-    If left open until garbage collection, they could exhaust PostgreSQL's connection limit.
-    """
+    """The request's thread ends now. Until garbage collection, its connections could exhaust PostgreSQL's limit."""
     release_connections()

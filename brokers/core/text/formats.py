@@ -208,10 +208,7 @@ def _format_full_time(at_ms: int, zone: dt.tzinfo) -> str:
 
 
 def escape_bidi_controls(text: str) -> str:
-    """Make Unicode bidirectional control characters visible by replacing each with its code point.
-
-    These characters can disguise a name, for example by making `gpj.exe` look like `exe.jpg`.
-    """
+    """Show bidirectional controls as code points, because they can make `gpj.exe` look like `exe.jpg`."""
     return text if text.isascii() else text.translate(_TURNERS)
 
 

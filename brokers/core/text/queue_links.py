@@ -32,7 +32,6 @@ def _quote(text: str) -> str:
 
 
 def build_dead_letters_url(broker_id: int, vhost: str, name: str) -> str:
-    """Return the URL of a queue's dead letters page."""
     return f"{reverse('pages:dead_letter_queue', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
 
 

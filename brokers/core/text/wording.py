@@ -19,10 +19,7 @@ def join_as_english_list(parts: Sequence[str], word: str = "and") -> str:
 
 
 def format_truncated_list(names: Sequence[str], total: int) -> str:
-    """Format the beginning of a longer list, as in `a, b and 5 more`.
-
-    `names` are the items to show, and `total` is the length of the full list.
-    """
+    """Format the first `names` of a list of length `total`, as in `a, b and 5 more`."""
     more = total - len(names)
     return ", ".join(names) + (f" and {formats.format_count(more)} more" if more > 0 else "")
 

@@ -31,7 +31,6 @@ class Client(NamedTuple):
 
     @property
     def is_warren(self) -> bool:
-        """Whether this is one of Warren's own connections."""
         return self.name.startswith("Warren: ")
 
 
@@ -145,10 +144,7 @@ def _get_client_name(consumer: Consumer, clients: Mapping[str, str]) -> str:
 
 
 def fetch_clients_by_connection(api: Management) -> dict[str, Client]:
-    """Fetch the client properties of each connection, keyed by connection name.
-
-    Raises BrokerError if the request fails.
-    """
+    """Return the client properties by connection name. Raises BrokerError."""
     return {
         one.name: Client(one.client_provided_name, *one.client_product_and_version, one.connected_at)
         for one in api.list_connections_with_properties()

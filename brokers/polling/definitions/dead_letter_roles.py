@@ -42,10 +42,7 @@ NO_ROLE = DeadLetterRole(_NOBODY)
 def find_dead_letter_roles(
     declared: BrokerDefinitions, dying: Mapping[str, list[DeadLetterSettings]], remarks: list[str], version: str
 ) -> dict[ObjectName, DeadLetterRole] | None:
-    """Return how each queue takes part in dead-lettering, such as which queues dead-letter to it.
-
-    Return None if the bindings or exchanges could not be fetched.
-    """
+    """Return None if the bindings or exchanges could not be fetched."""
     if not declared.bindings_wanted:
         return {}
     if declared.bindings is None or declared.exchanges is None:

@@ -44,10 +44,7 @@ _ASKED_VHOSTS = 20
 
 @dataclass
 class BrokerDefinitions:
-    """The queues, exchanges, policies and other definitions fetched from a broker.
-
-    A field is None if it was not fetched. `remarks` explains any failed requests.
-    """
+    """The definitions fetched from a broker. A field is None if it was not fetched. `remarks` explains failures."""
 
     overview: Overview | None = None
     nodes: list[Node] | None = None
@@ -90,7 +87,6 @@ class BrokerDefinitions:
 
     @property
     def is_queue_list_paginated(self) -> bool:
-        """Whether the queue list was fetched in multiple pages."""
         return any(call.what.startswith("/api/queues") and "page_size=" in call.what for call in self.measures)
 
 

@@ -119,7 +119,6 @@ def convert_definitions_to_object_details(
 
 
 def find_temporary_queues(declared: BrokerDefinitions) -> set[ObjectName]:
-    """Return the names of the temporary queues in a broker's definitions."""
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = group_by_vhost(declared.operator_policies)
     version = _get_broker_version(declared)

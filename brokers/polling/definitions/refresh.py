@@ -177,10 +177,7 @@ def _register_new_objects(broker: Broker, declarations: ReportedObjects, directo
 
 
 def _store_changes(broker: Broker, token: str, declarations: ReportedObjects, directory: ObjectIndex, now: int) -> int:
-    """Save the changes to a broker's definitions and return the number of rows changed.
-
-    Changes include objects that were modified, deleted or recreated.
-    """
+    """Save the objects that were modified, deleted or recreated, and return the number of rows changed."""
     newest = _load_latest_snapshot(broker.id)
     changed = 0
     for kind in _KINDS:
@@ -212,10 +209,7 @@ def _store_changes(broker: Broker, token: str, declarations: ReportedObjects, di
 
 
 def _has_current_metrics(newest: Snapshot | None, kind: Kind, slot: int) -> bool:
-    """Return whether the object is a queue with metrics in the latest snapshot.
-
-    A paginated queue list can skip a queue by accident. Current metrics prove that such a queue still exists.
-    """
+    """Return whether the object is a queue whose metrics prove that it exists. A paginated list can skip a queue."""
     return newest is not None and kind is Kind.QUEUE and newest.table(kind).value(slot, "ready") >= 0
 
 
@@ -235,20 +229,14 @@ def _index_objects_by_name(directory: ObjectIndex) -> Mapping[Kind, Mapping[Obje
 
 
 def _raise_if_claim_lost(broker: Broker, token: str) -> None:
-    """Raise `_ClaimLostError` if this worker lost its claim on the broker or the broker was edited.
-
-    After an edit, the fetched definitions must be discarded, because the broker's URL may have changed.
-    """
+    """An edit also counts as a lost claim, because the broker's URL may have changed since the fetch."""
     revision = Broker.objects.filter(id=broker.id).values_list("revision", flat=True).first()
     if revision != broker.revision or not is_claim_valid(broker.id, token, clock.now_ms(), PollType.DEFINITIONS):
         raise _ClaimLostError
 
 
 def _finish_refresh(broker: Broker, token: str, **fields: object) -> PollOutcome:
-    """Save the result of a definitions refresh and release the claim on the broker in one UPDATE.
-
-    If this worker has lost its claim, nothing is saved.
-    """
+    """Save the result and release the claim in one UPDATE. If this worker has lost its claim, nothing is saved."""
     claimed = PollState.objects.filter(
         broker_id=broker.id,
         broker__revision=broker.revision,
@@ -264,10 +252,7 @@ def _finish_refresh(broker: Broker, token: str, **fields: object) -> PollOutcome
 def _record_failure(
     broker: Broker, token: str, began_ms: int, detail: str, calls: tuple[RequestCost, ...] | list[RequestCost] = ()
 ) -> PollOutcome:
-    """Record a failed definitions refresh.
-
-    The costs of its requests are saved too, because even failed requests put load on the broker.
-    """
+    """Also save the costs of the requests, because even failed requests put load on the broker."""
     cost = PollCosts(calls=tuple(calls), began_ms=began_ms, complete=False)
     ended = _finish_refresh(
         broker,

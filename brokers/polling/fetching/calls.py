@@ -58,10 +58,7 @@ class FetchJob[T]:
 
 
 class RunningJobs:
-    """Starts jobs concurrently. Every wait ends as soon as `enough()` returns True.
-
-    Deadlines are in seconds from the start.
-    """
+    """Starts jobs concurrently. Deadlines are in seconds from the start. Every wait ends once `enough()` is true."""
 
     def __init__(self, jobs: Collection[FetchJob[Any]], enough: Callable[[], bool]) -> None:
         self._jobs = jobs

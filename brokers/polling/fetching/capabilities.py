@@ -92,10 +92,7 @@ def get_or_detect_capabilities(
 def _fetch_capabilities(
     clients: BrokerClients, before: CachedCapabilities | None, measured: Measured
 ) -> CachedCapabilities:
-    """Fetch `/api/overview` and detect which features the broker supports.
-
-    The result does not yet include the URLs of the Prometheus endpoints. Raises BrokerError if the request fails.
-    """
+    """Detect the capabilities from `/api/overview`, still without Prometheus URLs. Raises BrokerError."""
     management = Management(clients.endpoint, client=clients.management, measured=measured)
     overview = management.fetch_overview()
     abilities = detect_capabilities(overview, clients.entered)
@@ -131,7 +128,6 @@ def _fetch_capabilities(
 
 
 def _fetch_nodes(management: Management) -> list[Node] | None:
-    """Fetch the node list. Return None on any error except UnreachableError, which is re-raised."""
     try:
         return management.list_nodes()
     except UnreachableError:

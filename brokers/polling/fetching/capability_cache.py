@@ -38,8 +38,6 @@ _FOR_GOOD = frozenset(
 
 
 class CachedCapabilities(msgspec.Struct, frozen=True):
-    """A broker's cached capabilities."""
-
     version: str
     prometheus: dict[str, str]
     prometheus_missing: str = ""
@@ -90,7 +88,6 @@ def decode_capabilities(stored: bytes | memoryview) -> CachedCapabilities | None
 
 
 def is_overview_refresh_due(cached: CachedCapabilities, looked_ms: int, now_ms: int) -> bool:
-    """Return whether it is time to fetch the overview again."""
     every_ms = LOOK_MS
     if cached.doubted:
         every_ms = LOOK_DOUBTED_MS
@@ -101,15 +98,11 @@ def is_overview_refresh_due(cached: CachedCapabilities, looked_ms: int, now_ms: 
 
 
 def is_prometheus_discovery_due(cached: CachedCapabilities, failures: int, now_ms: int) -> bool:
-    """Return whether it is time to locate the Prometheus endpoints again.
-
-    `failures` is the number of consecutive failed polls.
-    """
+    """`failures` is the number of consecutive failed polls."""
     return bool(failures) or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
 
 
 def clear_refused_requests_if_expired(cached: CachedCapabilities, now_ms: int) -> CachedCapabilities:
-    """Clear the cached list of requests that the broker refused, if it is time to retry them."""
     if not cached.refused or 0 <= now_ms - cached.refused_ms < REFUSED_MS:
         return cached
     return msgspec.structs.replace(cached, refused={}, refused_ms=0)
@@ -124,9 +117,7 @@ def update_capabilities_after_poll(
     untold: Mapping[str, BrokerError],
     unfit: Mapping[str, str] = MappingProxyType({}),
 ) -> CachedCapabilities:
-    """Return the cached broker capabilities, updated with the results of a poll.
-
-    The cache is marked as stale if the cluster's nodes have changed.
+    """Also mark the cache as stale if the cluster's nodes have changed.
 
     - `looked_ms`: when `/api/overview` was last fetched.
     - `at_ms`: when the poll started.
@@ -217,7 +208,6 @@ def format_error_with_remedy(error: BrokerError) -> str:
 
 
 def describe_disabled_plugin(node: str, management_url: str) -> str:
-    """Return a message explaining how to enable the Prometheus plugin on a node."""
     provider = detect_hosting_provider(urlsplit(management_url).hostname or "")
     return f"The Prometheus plugin is disabled on {node}. {describe_how_to_enable_prometheus(provider)}"
 
@@ -225,11 +215,7 @@ def describe_disabled_plugin(node: str, management_url: str) -> str:
 def update_capabilities_after_failed_poll(
     cached: CachedCapabilities, calls: Iterable[RequestCost] = ()
 ) -> CachedCapabilities:
-    """Return the cached broker capabilities, updated after a failed poll.
-
-    Prometheus URLs that returned server errors are removed from the cache. If there are no such URLs, the cache is
-    marked as stale, because the broker may have changed.
-    """
+    """Remove the Prometheus URLs with server errors. Otherwise the broker may have changed, so mark the cache stale."""
     calls = tuple(calls)
     broken = _find_failing_urls(cached, calls)
     if broken:
@@ -254,10 +240,7 @@ def _find_failing_urls(cached: CachedCapabilities, calls: Iterable[RequestCost])
 
 
 def describe_prometheus_problems(cached: CachedCapabilities) -> str:
-    """Explain why some nodes can't be scraped through Prometheus, and how to fix that.
-
-    Return an empty string if there is no problem, or if the broker doesn't need Prometheus.
-    """
+    """Explain why some nodes can't be scraped and how to fix that. Return "" if all can, or Prometheus isn't needed."""
     if cached.prometheus:
         return " ".join(f"{why.rstrip('.')}." for why in cached.unexposed.values())
     broken = bool(cached.unfit or cached.unexposed or cached.addresses) or not cached.statistics
@@ -265,7 +248,6 @@ def describe_prometheus_problems(cached: CachedCapabilities) -> str:
 
 
 def extract_polling_capabilities(cached: CachedCapabilities) -> PollingCapabilities:
-    """Return the cached broker capabilities that determine which requests a poll makes."""
     return PollingCapabilities(
         version=cached.version,
         prometheus=cached.prometheus,

@@ -96,10 +96,7 @@ def mark_reachable(broker: Broker) -> None:
 
 
 def _is_retry_due(away: UnreachableAddress, now_ms: int, *, running: bool) -> bool:
-    """Return whether it is time to retry the unreachable management URL.
-
-    The retry interval depends on `running`, which is True if the cluster reports that the URL's node is up.
-    """
+    """`running` is True if the cluster reports that the unreachable URL's node is up."""
     return not 0 <= now_ms - away.tried_ms < (TRY_RUNNING_MS if running else TRY_MS)
 
 
@@ -143,10 +140,7 @@ def _find_failover_node(cached: CachedCapabilities, clients: BrokerClients) -> t
 
 
 def _can_authenticate(endpoint: Endpoint, home: Identity | None = None, node: str = "") -> bool:
-    """Return whether the management API accepts the credentials.
-
-    If `home` is given, the API must also belong to the same cluster as `home`.
-    """
+    """Return whether the management API accepts the credentials and, if `home` is given, belongs to its cluster."""
     with Client(endpoint, _LIMITS) as client:
         try:
             answer = Management(endpoint, client=client).get(["cluster-name"])
@@ -168,7 +162,6 @@ class _ClusterName(msgspec.Struct):
 
 
 def _is_loopback(endpoint: Endpoint) -> bool:
-    """Return whether the endpoint's host resolves to a loopback address."""
     try:
         addresses = resolve_host(endpoint.host, endpoint.port, _RESOLVING_S)
     except OSError:

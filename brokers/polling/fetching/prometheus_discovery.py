@@ -110,10 +110,7 @@ def _find_possible_load_balancer_urls(addresses: Mapping[str, tuple[str, ...]]) 
 def _detect_load_balancers(
     clients: BrokerClients, shared: list[str], answers: Answers, measured: Callable[[RequestStats], None]
 ) -> dict[str, BrokerError]:
-    """Return an error for each URL that turns out to be a load balancer.
-
-    Each URL is requested a second time, to see whether a different node responds.
-    """
+    """Request each URL again, and return an error for those at which a different node responds."""
     first = {address: answer.node for address in shared if isinstance(answer := answers.get(address), Identity)}
     errors: dict[str, BrokerError] = {}
     for _ in range(_AGAIN if first else 0):
@@ -131,10 +128,7 @@ def _detect_load_balancers(
 def _find_nodes_without_prometheus(
     cached: CachedCapabilities, reached: Mapping[str, str], failed: Mapping[str, BrokerError], confirmed: set[str]
 ) -> dict[str, str]:
-    """Return the nodes that have no usable Prometheus endpoint, each with the reason.
-
-    Nodes that had no usable endpoint earlier are included until their endpoint responds again.
-    """
+    """Return the reason for each node without a usable endpoint. A node stays listed until its endpoint responds."""
     reasons = {node: why for node, why in cached.unexposed.items() if node in cached.members and node not in confirmed}
     for node in cached.members:
         if node in reached or node in reasons:
@@ -182,6 +176,5 @@ def _explain_missing_prometheus(
     unfit: Mapping[str, str],
     unexposed: Mapping[str, str],
 ) -> str:
-    """Explain why no Prometheus endpoint is usable and how to fix it."""
     reasons = [*unfit.values(), *map(format_error_with_remedy, failed.values()), *unexposed.values()]
     return next(iter(reasons), cached.prometheus_missing)

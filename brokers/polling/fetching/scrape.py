@@ -127,10 +127,7 @@ def scrape_broker(
 def _list_expected_nodes(
     chosen: PollPlan, nodes: Mapping[str, FetchJob[dict[str, Samples]]], listed: tuple[NodeReport, ...] | None
 ) -> set[str]:
-    """Return the running nodes whose Prometheus endpoint should have responded.
-
-    Nodes that refused the connection because they are still starting are excluded.
-    """
+    """Return the running nodes that should have responded. A starting node may refuse the connection."""
     if not chosen.prometheus:
         return set()
     if listed is None:
@@ -205,10 +202,7 @@ def _call_management_api(
 def _build_request_stats_recorder(
     taken: list[RequestCost], node: str, tier: Tier, endpoint: Endpoint, ends: float
 ) -> Callable[[RequestStats], None]:
-    """Return a callback that records the duration and size of each request.
-
-    After the deadline `ends`, the callback raises a timeout error to prevent further requests.
-    """
+    """Return a callback that records each request's cost. After `ends`, it raises a timeout to stop more requests."""
 
     def record_request_stats(cost: RequestStats) -> None:
         taken.append(RequestCost(cost.what, node, cost.seconds, cost.bytes, cost.wire_bytes, tier=str(tier)))
@@ -279,10 +273,7 @@ def _get_job_response(api_jobs: Mapping[str, FetchJob[Any]], what: str) -> Any:
 
 
 def _list_low_priority_metric_groups(chosen: PollPlan, due: Collection[Tier]) -> list[Tier]:
-    """Return the low-priority metric groups that are due in this poll.
-
-    The "consumers" group is left out if "details" is due, because "details" includes it.
-    """
+    """Return the groups that are due. The "details" group includes the "consumers" group, and replaces it."""
     tiers = [tier for tier in _BEHIND if tier in due and chosen.families.get(tier)]
     return [tier for tier in tiers if tier is not Tier.CONSUMERS or Tier.DETAILS not in tiers]
 
@@ -353,10 +344,7 @@ def _wait_for_queue_depths(front: FetchJob[dict[str, Samples]], ends: float) -> 
 def _fetch_or_record_error(
     call: Callable[[], dict[str, Samples]], taken: list[RequestCost], what: str, node: str, tier: Tier
 ) -> dict[str, Samples] | None:
-    """Return the result of `call`, or None if it raises BrokerError.
-
-    The failed request is appended to `taken`, the list of request statistics.
-    """
+    """Return the result of `call`. If it raises BrokerError, append the failed request to `taken` and return None."""
     began, before = time.perf_counter(), len(taken)
     try:
         return call()

@@ -30,10 +30,7 @@ _FREE, _FREE_EVERY_MS = 3, 300_000
 
 @dataclass(frozen=True, slots=True)
 class DefinitionsFingerprint:
-    """The parts of a poll result that are compared between polls to detect changed definitions.
-
-    It covers the running nodes, the deleted vhosts, and any missing or duplicated queues.
-    """
+    """The running nodes, duplicated or missing queues and deleted vhosts. Polls compare these to detect changes."""
 
     running: frozenset[str]
     contested: tuple[int, ...]
@@ -80,8 +77,6 @@ def _was_mistaken_for_lasting(queue: KnownObject, now_ms: int) -> bool:
 
 
 class RefreshUrgency(StrEnum):
-    """How soon the definitions should be refreshed."""
-
     NONE = "none"
     # As soon as the polling budget allows.
     SOON = "soon"
@@ -91,11 +86,7 @@ class RefreshUrgency(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class _RefreshState:
-    """The state used to decide how soon to refresh a broker's definitions.
-
-    A change in the definitions triggers an immediate refresh, and then more frequent refreshes for a while. A token
-    bucket limits the rate of immediate refreshes.
-    """
+    """A change triggers an immediate refresh, within a token bucket's limit, and then frequent ones for a while."""
 
     signs: DefinitionsFingerprint
     until_ms: int = 0

@@ -37,7 +37,6 @@ class LastFetches(msgspec.Struct, frozen=True):
     channels: int = 0
 
     def get_last_fetch(self, tier: Tier) -> MetricGroupFetch:
-        """Return the last fetch of a group of metrics, or an empty record if it was never fetched."""
         return self.tiers.get(tier, MetricGroupFetch())
 
 
@@ -65,10 +64,7 @@ def update_last_fetches(
     at_ms: int,
     channels: float,
 ) -> LastFetches:
-    """Return a copy of `last`, updated with the metric groups that this poll fetched.
-
-    `channels` is the broker's channel count. If it is NaN, the previous count is kept.
-    """
+    """Return a copy of `last` with this poll's fetches. If the count `channels` is NaN, the previous one is kept."""
     calls: dict[str, list[RequestCost]] = {}
     for call in measures:
         calls.setdefault(call.tier, []).append(call)

@@ -62,13 +62,9 @@ class PollingCapabilities:
 
 @dataclass(frozen=True, slots=True)
 class PollPlan:
-    """Specifies which requests a poll makes, and how often.
+    """Specifies which requests a poll makes. Each belongs to a group (`Tier`), whose interval is in `every_ms`.
 
-    Each request belongs to a group (`Tier`) with its own interval.
-
-    - `every_ms`: the interval of each group.
-    - `queues`, `exchanges`, `vhosts`, `overview`: the group that calls the management API endpoint of that name, or
-      None if the endpoint is not called.
+    `queues`, `exchanges`, `vhosts` and `overview` hold the group that calls that management API endpoint, or None.
     """
 
     source: CounterApi
@@ -113,15 +109,7 @@ def build_poll_plan(
     channels: int = 0,
     packed: bool = True,
 ) -> PollPlan:
-    """Decide which requests to make when polling a broker, and how often.
-
-    Larger brokers are polled less often.
-
-    - `objects`: the queue count or the exchange count, whichever is larger.
-    - `asked_ms`: the configured poll interval.
-    - `factor`: a multiplier that keeps polling within its CPU and bandwidth limits.
-    - `channels`: the number of channels on the broker.
-    """
+    """Decide which requests a poll makes, and how often. For the broker's size and budget, see `build_schedule`."""
     exposed = bool(abilities.prometheus)
     partial = exposed and bool(abilities.unexposed)
     source = choose_counter_source(abilities)

@@ -31,10 +31,7 @@ _NO_STATISTICS = (
 def add_descriptions_to_poll_plan(
     chosen: PollPlan, abilities: PollingCapabilities, *, streams: bool | None = None
 ) -> PollPlan:
-    """Return the poll plan with descriptions of what is polled and why some metrics are missing.
-
-    Pass `streams=False` if the broker is known to have no streams, so that missing stream metrics are explained.
-    """
+    """Describe what is polled and why metrics are missing. `streams` is False if the broker is known to have none."""
     unknown = explain_rarely_polled_metrics(chosen)
     if not chosen.prometheus:
         _explain_prometheus_only_metrics(unknown, abilities.prometheus_missing)

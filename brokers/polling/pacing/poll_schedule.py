@@ -71,10 +71,7 @@ def compute_poll_interval_multiplier(budget_percent: float, budget_kb_s: int) ->
 
 @dataclass(frozen=True, slots=True)
 class PollSchedule:
-    """The polling intervals for a broker's metric groups and definitions.
-
-    `share` is the estimated CPU load that this schedule puts on the broker, as a fraction of one core.
-    """
+    """A broker's polling intervals. `share` is their estimated CPU load on the broker, as a fraction of one core."""
 
     every_ms: Mapping[Tier, int]
     definitions_every_ms: int
@@ -90,9 +87,7 @@ def build_schedule(
     channels: int = 0,
     depth_by_list: bool = False,
 ) -> PollSchedule:
-    """Compute how often to fetch each group of metrics from a broker.
-
-    Larger brokers are polled less often.
+    """Compute how often to fetch each group of metrics. Larger brokers are polled less often.
 
     - `objects`: the queue count or the exchange count, whichever is larger.
     - `asked_ms`: the configured poll interval, which is the minimum for every group.
@@ -112,10 +107,7 @@ def build_schedule(
 
 
 def compute_definitions_interval_ms(objects: int, factor: float = 1.0, *, changed: bool = False) -> int:
-    """Return the interval between definitions refreshes.
-
-    The interval is shorter if the definitions have recently changed (`changed`).
-    """
+    """The interval between refreshes is shorter if the definitions have recently `changed`."""
     return _scale_interval_ms(_CHANGED_DEFINITIONS if changed else _DEFINITIONS, objects, factor)
 
 

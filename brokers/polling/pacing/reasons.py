@@ -16,10 +16,7 @@ MOST_CONSUMERS = 10_000
 
 
 def list_metrics_that_need_api_path(path: str, *, exposed: bool) -> frozenset[str]:
-    """Return the metrics that become unavailable if requests to a management API path fail.
-
-    If the broker has Prometheus endpoints (`exposed`), the metrics that they provide are left out.
-    """
+    """Return the metrics that are lost if a management API path fails. If `exposed`, Prometheus provides some."""
     if path == NODES:
         return frozenset({f"{Kind.NODE}.running"}) if exposed else _list_metrics_for_kind(Kind.NODE)
     if path == OVERVIEW:
@@ -56,10 +53,7 @@ def explain_poll_failures(untold: Mapping[str, str], silent: Iterable[str], *, e
 
 
 def explain_incomplete_totals(queues: int, down: Sequence[str], starting: Sequence[str]) -> dict[str, str]:
-    """Explain that message totals are unknown because some queues are unavailable.
-
-    `queues` is the number of unavailable queues. The result maps each affected metric to the explanation.
-    """
+    """Explain each message total that is unknown because a number of `queues` are unavailable."""
     if not queues:
         return {}
     cause = f"{queues:,} {'queue is' if queues == 1 else 'queues are'} unavailable"
@@ -71,16 +65,12 @@ def explain_incomplete_totals(queues: int, down: Sequence[str], starting: Sequen
 
 
 def redact_cluster_details(reasons: Mapping[str, str]) -> dict[str, str]:
-    """Remove node names and queue counts from explanations of missing metrics.
-
-    Users who are restricted to some vhosts must not see these details.
-    """
+    """Remove node names and queue counts, which users who are restricted to some vhosts must not see."""
     incomplete = (metric for metric, reason in reasons.items() if reason.startswith(_INCOMPLETE))
     return dict.fromkeys(incomplete, f"{_INCOMPLETE}: some queues are unavailable.")
 
 
 def explain_metrics_skipped_on_large_broker(snapshot: Snapshot) -> dict[str, str]:
-    """Return the reason for each metric that is skipped because the broker is too large."""
     consumers = snapshot.table(Kind.BROKER).value(0, "consumers")
     if not consumers > MOST_CONSUMERS:
         return {}

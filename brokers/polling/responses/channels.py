@@ -86,10 +86,7 @@ class Publishers(msgspec.Struct, frozen=True):
 def summarize_publishers(
     channels: Iterable[ChannelInfo] | None, at_ms: int, why: str = "", clients: Mapping[str, str] | None = None
 ) -> Publishers:
-    """Summarize the channels that are waiting for confirms and those that publish without confirms.
-
-    If the channels could not be fetched (`channels` is None), the summary contains only the error message `why`.
-    """
+    """If the channels could not be fetched (`channels` is None), the summary has only the error message `why`."""
     if channels is None:
         return Publishers(why=why)
     listed, named = list(channels), partial(_build_publisher, clients=clients or {})

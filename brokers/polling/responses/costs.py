@@ -25,10 +25,7 @@ class RequestCost(msgspec.Struct, frozen=True):
 
 
 class PollCosts(msgspec.Struct, frozen=True):
-    """The request statistics and CPU time of one poll.
-
-    `plan` is a readable description of which requests Warren makes and how often.
-    """
+    """The request statistics and CPU time of one poll. `plan` describes which requests Warren makes and how often."""
 
     plan: tuple[str, ...] = ()
     calls: tuple[RequestCost, ...] = ()
@@ -44,12 +41,10 @@ class PollCosts(msgspec.Struct, frozen=True):
 
     @property
     def total_response_seconds(self) -> float:
-        """The total response time of all requests, in seconds."""
         return sum(call.seconds for call in self.calls)
 
     @property
     def wire_bytes(self) -> int:
-        """The total bytes transferred by all requests."""
         return sum(call.wire_bytes for call in self.calls)
 
 

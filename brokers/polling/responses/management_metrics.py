@@ -42,10 +42,7 @@ def _build_node_fingerprint(node: Node) -> str:
 
 
 def extract_queue_metrics(queues: list[Queue] | None, *, counted: bool) -> ObjectMetrics | None:
-    """Return the depth, consumer count and message counters of each queue.
-
-    Pass `counted=True` if the broker collects message statistics. A missing counter is then zero instead of unknown.
-    """
+    """`counted` means that the broker collects message statistics, so a missing counter is zero, not unknown."""
     if queues is None:
         return None
     ready = _to_float_array(queue.messages_ready for queue in queues)
@@ -74,7 +71,6 @@ def extract_queue_metrics(queues: list[Queue] | None, *, counted: bool) -> Objec
 def count_messages_neither_ready_nor_unacked(
     messages: NDArray[np.float64], ready: NDArray[np.float64], unacked: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Return the number of messages in each queue that are neither ready nor unacknowledged."""
     with np.errstate(over="ignore"):  # only impossible values overflow
         others = messages - ready - unacked
         return np.maximum(others, 0.0)
@@ -95,7 +91,6 @@ def extract_exchange_metrics(exchanges: list[Exchange] | None, *, counted: bool)
 
 
 def extract_vhost_metrics(vhosts: list[Vhost] | None, *, counted: bool) -> ObjectMetrics | None:
-    """Return the message counters of each vhost."""
     if vhosts is None:
         return None
     stats = [vhost.stats for vhost in vhosts]

@@ -30,10 +30,7 @@ _SUMS = (
 
 
 def count_non_amqp091_traffic(answers: Scrape) -> OtherProtocolCounts:
-    """Sum the node counters for protocols other than AMQP 0-9-1.
-
-    The totals are unknown if any node did not report its counters.
-    """
+    """Sum the nodes' counters. The totals are unknown if any node did not report its counters."""
     nodes = list((answers.exposed or {}).values())
     if not nodes or answers.has_missing_counters or not all(_RECEIVED in node and _DELIVERED in node for node in nodes):
         return OtherProtocolCounts()
@@ -82,10 +79,7 @@ def _extract_label(label: re.Pattern[bytes], labels: bytes) -> bytes:
 
 
 def explain_uncounted_traffic(snapshot: Snapshot) -> dict[str, str]:
-    """Return a note for each vhost and exchange metric that omits the traffic of other protocols.
-
-    The result is keyed by metric name, and is empty if no queue has such traffic.
-    """
+    """Return a note for each vhost and exchange metric that omits the traffic of other protocols, if there is any."""
     if not np.nan_to_num(snapshot.table(Kind.QUEUE).column(UNCOUNTED)).any():
         return {}
     return dict.fromkeys(_SUMS, f"RabbitMQ does not count {UNCOUNTED_TRAFFIC} by vhost, exchange or queue.")

@@ -79,11 +79,7 @@ Ages = Callable[[Sequence[tuple[str, str, int]]], Sequence[tuple[float, bool] | 
 def summarize_stream_consumers(
     consumers: Iterable[StreamConsumer] | None, at_ms: int, ages: Ages, why: str = "", *, streams: bool | None = None
 ) -> StreamReaderSummary:
-    """Summarize the stream consumers and their lag.
-
-    If the consumers could not be fetched (`consumers` is None), the summary is empty and holds the error message `why`.
-    The summary also records whether the broker has any streams (`streams`, or None if unknown).
-    """
+    """If the consumers could not be fetched (`consumers` is None), the summary has only `why` and `streams`."""
     if consumers is None:
         return StreamReaderSummary(why=why, streams=streams)
     listed = list(consumers)

@@ -53,10 +53,7 @@ class NodeReport:
 
 @dataclass(frozen=True, slots=True)
 class ObjectMetrics:
-    """The names and metric values of all queues, exchanges or vhosts, from the management API.
-
-    Each metric is an array with one value per object. Unknown values are NaN.
-    """
+    """The management API's queues, exchanges or vhosts. Each column has one value per name, or NaN if unknown."""
 
     names: list[tuple[str, str]]
     columns: Mapping[str, NDArray[np.float64]]

@@ -208,10 +208,7 @@ def _discard_counters_if_broker_replaced(scrape: Scrape, nodes: Table, base: Cou
 def _find_restarted_nodes(
     scrape: Scrape, nodes: list[NodeReport], table: Table, labels: LabelCache, base: CounterBaseline
 ) -> frozenset[str]:
-    """Return the nodes that restarted since they were last seen.
-
-    A node has restarted if its uptime decreased, or if it started after the last poll in which every node responded.
-    """
+    """Return the nodes whose uptime decreased, or that started after the last poll in which every node responded."""
     if base.frame is None:
         return frozenset()
     passed_s = (scrape.at_ms - base.frame.at_ms) / 1000
@@ -327,10 +324,7 @@ def _sum_over_nodes(scrape: Scrape, family: str) -> float:
 
 
 def _count_unconfirmed_messages(scrape: Scrape) -> tuple[float, float]:
-    """Return the total number of unconfirmed messages and the highest number on one channel.
-
-    Both numbers are NaN if this poll didn't fetch channel metrics, and zero if there are no channels.
-    """
+    """Return the total and the highest number on one channel: NaN if not fetched, and zero without channels."""
     total, highest = 0.0, 0.0
     for families in (scrape.exposed or {}).values():
         _, values = families.get(UNCONFIRMED, NO_SAMPLES)
@@ -386,10 +380,7 @@ def _float_to_bool(flag: float) -> bool | None:
 
 
 def build_exchange_table(scrape: Scrape, labels: LabelCache, reading: CounterSource) -> Table:
-    """Build the snapshot's table of exchange metrics.
-
-    Counters are kept exactly as the broker reports them, so they can decrease between polls.
-    """
+    """Counters are kept exactly as the broker reports them, so they can decrease between polls."""
     exchanges = labels.directory.by_slot.get(Kind.EXCHANGE, {})
     slots = labels.placing.to_sorted_array(
         frozenset(slot for slot, exchange in exchanges.items() if exchange.gone_ms is None)

@@ -38,7 +38,6 @@ class RawCounters(msgspec.Struct, frozen=True):
 
     @property
     def node_names(self) -> frozenset[str]:
-        """The names of the nodes that have counter values."""
         return frozenset(part for part in self.counts if part != OVERVIEW and not part.startswith(VHOST))
 
     def get_last_known_counter_values(self, part: str) -> dict[str, float] | None:

@@ -38,10 +38,7 @@ class EventKind(StrEnum):
 
 
 class PolledNode(msgspec.Struct, frozen=True):
-    """A node's status in one poll.
-
-    A field is None if its value is unknown. Unknown values never trigger an event, such as an alarm.
-    """
+    """A node's status in one poll. Unknown values are None, and never trigger an event."""
 
     running: bool | None = None
     memory_alarm: bool | None = None
@@ -79,10 +76,7 @@ class Event:
 
 
 def detect_broker_events(before: PolledBroker | None, after: PolledBroker) -> list[Event]:
-    """Compare the broker's status in two polls and return an event for each change.
-
-    On the first poll (`before` is None), return an event for each problem that the broker already has.
-    """
+    """Return an event for each change between two polls. Without `before`, each existing problem is an event."""
     events: list[Event] = []
     if before and before.version and after.version and before.version != after.version:
         says = f"The RabbitMQ version changed from {before.version} to {after.version}."
@@ -128,10 +122,7 @@ def decode_polled_broker(stored: bytes | memoryview) -> PolledBroker | None:
 
 
 def merge_broker_status(before: PolledBroker | None, after: PolledBroker) -> PolledBroker:
-    """Return the new broker status, with unknown values filled in from the previous status.
-
-    This prevents an ongoing alarm from being reported twice.
-    """
+    """Fill in unknown values from the previous status, so that an ongoing alarm isn't reported twice."""
     if before is None:
         return after
     nodes = {name: _merge_node_status(before.nodes.get(name, PolledNode()), node) for name, node in after.nodes.items()}
@@ -199,11 +190,7 @@ def _detect_node_events(name: str, before: PolledNode, after: PolledNode) -> lis
 
 
 def _has_restarted(before: PolledNode, after: PolledNode) -> bool:
-    """Return whether a node restarted between two polls, even if neither poll found it down.
-
-    This compares start times instead of uptimes, because a node in a crash loop can report the same uptime in every
-    poll.
-    """
+    """Compare start times, not uptimes, because a node in a crash loop can report the same uptime in every poll."""
     if before.started_ms is None or after.started_ms is None or after.running is False:
         return False
     return after.started_ms > max(before.started_ms + UPTIME_AGE_MS, before.said_ms - UPTIME_AGE_MS)

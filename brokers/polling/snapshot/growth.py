@@ -31,10 +31,7 @@ _COUNTED = frozenset(family for names in _FAMILIES.values() for several in names
 
 
 def capture_node_counters(scrape: Scrape, before: NodeCounters) -> NodeCounters:
-    """Return each node's queue and exchange counters, so that the next poll can compare against them.
-
-    If this poll lacks some counters or covers only one node, return the previously saved counters (`before`) instead.
-    """
+    """Return each node's counters for the next poll, or `before` if some are missing or there is only one node."""
     if scrape.has_missing_counters or not scrape.exposed or len(scrape.exposed) < 2:
         return before
     kept = {
@@ -107,10 +104,7 @@ def _compute_increase_by_node(
     scrape: Scrape,
     labels: LabelCache,
 ) -> NDArray[np.float64]:
-    """Return a counter's increase for each queue or exchange, allowing for nodes that restarted or left.
-
-    The increase is zero for objects that no node reports.
-    """
+    """Return each object's increase, allowing for nodes that restarted or left. It is zero if no node reports it."""
     slots, families = labels.placing.to_int64(table.slots), _FAMILIES[kind][name]
     exposed = scrape.exposed or {}
 
@@ -129,10 +123,7 @@ def _compute_increase_by_node(
 def _get_previous_counter_values(
     table: Table, kind: Kind, name: str, base: CounterBaseline
 ) -> tuple[NDArray[np.float64], NDArray[np.bool_]]:
-    """Return each object's counter value in the baseline snapshot.
-
-    Also return a mask of the objects that existed in that snapshot.
-    """
+    """Return each object's counter value in the baseline snapshot, and a mask of the objects that existed then."""
     before = base.frame.table(kind) if base.frame is not None else EMPTY
     if before.slots is table.slots:
         return before.column(name), np.ones(len(table.slots), dtype=np.bool_)

@@ -49,8 +49,6 @@ _numbers = itertools.count()
 
 @dataclass(frozen=True, slots=True)
 class _CachedObjectIds:
-    """The cached object IDs for one list of Prometheus labels."""
-
     of: tuple[int, Kind]
     slots: NDArray[np.int64]
 
@@ -85,10 +83,7 @@ class LabelCache:
         return len(self.directory.by_slot.get(Kind.NODE, {}))
 
     def find_unregistered_objects(self, kind: Kind, labels: Sequence[bytes]) -> set[ObjectName]:
-        """Return the objects named in these Prometheus labels that have not been assigned an ID yet.
-
-        As a side effect, cache the IDs of the objects that already have one.
-        """
+        """Return the objects in these Prometheus labels that have no ID yet, and cache the IDs of the others."""
         if self._get_cached_object_ids(kind, labels) is not None:
             return set()
         cache = self._slots.setdefault(kind, {})
@@ -129,7 +124,6 @@ class LabelCache:
         return slots
 
     def _get_cached_object_ids(self, kind: Kind, labels: Sequence[bytes]) -> NDArray[np.int64] | None:
-        """Return the cached object IDs for a list of Prometheus labels, or None if they aren't cached."""
         lists = self._same.get(kind, ())
         if (
             isinstance(labels, Labels)
@@ -151,11 +145,7 @@ class LabelCache:
             labels.memo = _CachedObjectIds((self._number, kind), slots)
 
     def prune(self, now_ms: int) -> None:
-        """Remove cache entries that are no longer needed at the end of a poll.
-
-        These are the lists of Prometheus labels from this poll, and the IDs of deleted objects that the broker no
-        longer reports.
-        """
+        """At the end of a poll, drop its label lists, and the IDs of deleted objects that are no longer reported."""
         for kind in (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST):
             lists = [slots for _, slots in self._same.get(kind, ())]
             if kind is Kind.VHOST and Kind.QUEUE in self._homes:
@@ -189,10 +179,7 @@ class LabelCache:
         return np.array(sorted(lately), dtype=np.int64)
 
     def get_declared_queue_ids(self) -> NDArray[np.int64]:
-        """Return the sorted IDs of the queues in the broker's definitions.
-
-        The same array is returned until the set of queues changes.
-        """
+        """Return the sorted IDs of the queues in the definitions. The array stays the same until the queues change."""
         return self._get_queue_ids_and_quorum_queue_ids()[0]
 
     def get_expected_queue_ids(self) -> NDArray[np.int64]:
@@ -226,7 +213,6 @@ class LabelCache:
         return sum(slot in queues and queues[slot].gone_ms is None for slot in self._vanished)
 
     def get_quorum_queue_ids(self) -> NDArray[np.int64]:
-        """Return the IDs of the quorum queues in the broker's definitions."""
         return self._get_queue_ids_and_quorum_queue_ids()[1]
 
     def _get_queue_ids_and_quorum_queue_ids(self) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
@@ -246,10 +232,7 @@ class LabelCache:
         return declared, quorum
 
     def get_vhost_ids(self, slots: NDArray[np.int64], kind: Kind = Kind.QUEUE) -> NDArray[np.int64]:
-        """Return the vhost ID of each given queue or exchange, or -1 if the vhost has no ID.
-
-        The result is cached until the broker's objects change.
-        """
+        """Return each queue's or exchange's vhost ID, or -1. The result is cached until the broker's objects change."""
         directory = self.directory
         revision, homes = self._vhosts.get(kind, (-1, NOBODY))
         if revision != directory.revision:
@@ -265,10 +248,7 @@ class LabelCache:
         return cached[2]
 
     def get_prefetch_limits(self, queues: NDArray[np.int64]) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-        """Return two arrays: each queue's total prefetch limit, and its number of consumers.
-
-        The values are as of the last definitions refresh. Unknown values are NaN.
-        """
+        """Return each queue's total prefetch limit and consumer count at the last definitions refresh, or NaN."""
         directory = self.directory
         revision, limits, consumers = self._prefetch
         if revision != directory.revision:
@@ -303,7 +283,6 @@ _caches = BrokerCache(lambda broker_id: LabelCache(ObjectIndex(broker_id)))
 
 
 def get_label_cache(broker_id: int) -> LabelCache:
-    """Return this process's label cache for a broker."""
     return _caches[broker_id]
 
 

@@ -57,9 +57,7 @@ def build_queue_table(
     counters_exposed: bool,
     release: tuple[int, ...] = (),
 ) -> QueueTable:
-    """Build the table of queue metrics for a snapshot.
-
-    If a queue exists but the broker reported no metrics for it, its values are unknown.
+    """Build a snapshot's table of queue metrics. An existing queue that wasn't reported has unknown values.
 
     - `all_answered`: True if every node responded, which makes it safe to drop queues that no longer exist.
     - `counted`: True if a missing counter means zero instead of unknown.
@@ -159,15 +157,7 @@ def _merge_management_api_metrics(
 def _collect_gauges(
     exposed: Mapping[str, Mapping[str, Samples]], labels: LabelCache
 ) -> tuple[dict[str, NDArray[np.float64]], NDArray[np.int64], tuple[int, ...], dict[str, NDArray[np.int64]]]:
-    """Collect the queue gauges from all nodes.
-
-    Return a tuple of:
-
-    - the gauge values, by metric name
-    - the IDs of all reported queues
-    - the IDs of the queues that several nodes reported
-    - the IDs of the queues that each node leads
-    """
+    """Return the gauges by metric name, and the IDs of the queues: reported, contested, and led by each node."""
     by_node = {
         node: labels.resolve_slots(Kind.QUEUE, families.get(READY, NO_SAMPLES)[0]) for node, families in exposed.items()
     }
@@ -197,17 +187,13 @@ def _collect_gauges(
 
 
 def _has_metric_family(exposed: Mapping[str, Mapping[str, Samples]], family: str) -> bool:
-    """Return whether any node reported a metric family in this poll."""
     return any(family in families for families in exposed.values())
 
 
 def _get_current_prefetch(
     labels: LabelCache, slots: NDArray[np.int64], consumers: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Return each queue's total prefetch limit as of the last definitions refresh.
-
-    The limit is NaN if the queue has no consumers, or if its consumer count has changed since that refresh.
-    """
+    """Return each queue's prefetch limit at the last refresh, or NaN if its consumer count is 0 or has changed."""
     limits, then = labels.get_prefetch_limits(slots)
     return np.where((then == consumers) & (consumers > 0), limits, np.nan)
 

@@ -104,10 +104,7 @@ class IdArrayCache:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ValuesById:
-    """A sparse mapping from object IDs to values.
-
-    A plain array indexed by ID would keep growing, because the IDs of deleted objects are never reused.
-    """
+    """A sparse mapping. An array indexed by ID would keep growing, because IDs are never reused."""
 
     slots: Slots
     values: NDArray[Any]
@@ -131,11 +128,7 @@ NOBODY = ValuesById(np.empty(0, dtype=np.int64), np.empty(0))
 def sum_by_object_id(
     slots: Slots, parts: Iterable[tuple[Slots, Floats]], placing: IdArrayCache, *, unsaid: float = np.nan
 ) -> Floats:
-    """Sum values by object ID, and return one total for each ID in `slots`.
-
-    Each item in `parts` is a pair of parallel arrays: IDs and their values. An ID that has no values gets the default
-    `unsaid`.
-    """
+    """Return a total for each ID in `slots`, or `unsaid` if it has no values. `parts` are pairs of IDs and values."""
     total = np.zeros(len(slots))
     mentions = np.zeros(len(slots), dtype=np.int64)
     for part_slots, all_values in parts:

@@ -105,11 +105,7 @@ def _get_previous_vhost_totals(
 def _compute_vhost_counter_running_total(
     vhost: str, counter: str, parts: RawCounters, base: RawCounters | None, before: float, nodes: int, *, anew: bool
 ) -> float:
-    """Add the increase in a vhost's message counter to the running total `before`, and return the sum.
-
-    Pass `anew=True` if a node has restarted. On a single-node broker, the counter is then assumed to have been reset to
-    zero.
-    """
+    """Add the increase to `before`. `anew` means that a node restarted, which resets a single-node broker's counter."""
     now = parts.counts.get(f"{counters.VHOST}{vhost}", {}).get(counter, math.nan)
     if base is not None and base.source != parts.source:
         return math.nan if math.isnan(now) else 0.0
@@ -135,10 +131,7 @@ def _sum_per_vhost(
     scrape: Scrape,
     placing: IdArrayCache,
 ) -> NDArray[np.float64]:
-    """Sum a queue metric for each vhost.
-
-    `served` holds the vhost ID of each queue. Queues whose vhost ID is -1 are skipped.
-    """
+    """Sum a queue metric for each vhost. `served` holds each queue's vhost ID, or -1 to skip the queue."""
     if scrape.silent or scrape.lacks_queue_data:
         return np.full(len(slots), np.nan)
     return sum_by_object_id(slots, [(served, values)], placing, unsaid=0.0)

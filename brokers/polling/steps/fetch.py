@@ -28,8 +28,6 @@ from brokers.registry.connections import get_http_clients as clients_of
 
 @dataclass(frozen=True, slots=True)
 class PollResponses:
-    """A poll's capability check, request plan and responses."""
-
     check: CapabilityCheck
     plan: PollPlan
     answers: Scrape
@@ -120,10 +118,7 @@ def _plan_and_fetch(poll: PollContext) -> PollResponses:
 
 
 def _get_or_detect_capabilities(poll: PollContext, clients: BrokerClients) -> CapabilityCheck:
-    """Return the broker's capabilities, detecting them again if the cached ones are out of date.
-
-    Detection can be slow, so this worker first extends its claim on the broker to keep the claim from expiring.
-    """
+    """Detection can be slow, so the claim is extended before it starts."""
     asking_ms = int(LONGEST_S * 1000)
     poll.check = check = get_or_detect_capabilities(
         clients, poll.broker, poll.broker.poll_state, poll.began_ms, lambda: poll.renew_claim(asking_ms)

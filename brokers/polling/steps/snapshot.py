@@ -39,11 +39,7 @@ from brokers.registry.slots import ObjectName, is_storable_name
 
 
 def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSnapshot:
-    """Build a snapshot of the broker's metrics from a poll's responses.
-
-    As a side effect, update `poll` with the reasons for any missing metrics and with how soon the broker's definitions
-    should be refreshed.
-    """
+    """Also update `poll` with the reasons for missing metrics, and with how soon to refresh the definitions."""
     broker, reading, every_ms = poll.broker, responses.plan.reading, responses.plan.every_ms
     # A queue list stays valid for two of its intervals.
     holds_ms = 2 * every_ms.get(Tier.LISTS, 0) + every_ms[Tier.DEPTH]
@@ -128,10 +124,7 @@ def _explain_unknown_metrics(poll: PollContext, responses: PollResponses) -> dic
 
 
 def find_new_object_names(scrape: Scrape, labels: LabelCache) -> dict[Kind, set[ObjectName]]:
-    """Return the names of the reported objects that have no ID yet, grouped by kind.
-
-    Names that are too long to store are omitted.
-    """
+    """Return the names of the reported objects that have no ID yet, except those that are too long to store."""
     new: dict[Kind, set[ObjectName]] = {
         Kind.NODE: {ObjectName("", node.name) for node in scrape.nodes or ()}
         | {ObjectName("", name) for name in (*(scrape.exposed or {}), *scrape.silent)},

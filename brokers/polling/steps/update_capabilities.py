@@ -11,10 +11,7 @@ _COUNTED = frozenset({reasons.OVERVIEW, reasons.VHOSTS})
 
 
 def record_capabilities(poll: PollContext, responses: PollResponses) -> None:
-    """Update the broker's capabilities from its responses, and store them in `poll`.
-
-    Also set `poll.counted` to whether all message counters were received.
-    """
+    """Store the updated capabilities in `poll`, and set `poll.counted` to whether all counters were received."""
     check, answers = responses.check, responses.answers
     poll.counted = Tier.COUNTERS in poll.due and answers.asked_counters and not _COUNTED & answers.untold.keys()
     unfit = find_urls_that_reach_wrong_node(check.capabilities, answers.measures)

@@ -61,11 +61,7 @@ def build_error_response(
     errors: Mapping[str, str] | None = None,
     headers: Mapping[str, str] | None = None,
 ) -> HttpResponse:
-    """Build an RFC 9457 error response.
-
-    If `errors` has exactly one entry, `detail` defaults to that error message. Otherwise it defaults to a generic
-    message for the status code.
-    """
+    """Build an RFC 9457 response. `detail` defaults to the only entry of `errors`, or else to the status's message."""
     if not detail:
         alone = next(iter(errors.values())) if errors and len(errors) == 1 else ""
         detail = alone or DEFAULT_DETAILS.get(status, "The request failed.")

@@ -12,8 +12,6 @@ _KEPT = ("Allow", "Retry-After", "WWW-Authenticate")
 
 
 class ApiMiddleware:
-    """Routes API requests by their undecoded path, and replaces HTML error pages with RFC 9457 JSON."""
-
     def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
         self.get_response = get_response
 

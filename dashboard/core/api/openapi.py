@@ -7,10 +7,7 @@ from dashboard.core.api.errors import CONTENT_TYPE, DEFAULT_DETAILS
 
 
 def remove_field_default(field: dict[str, Any]) -> None:
-    """Remove the default value from a field's schema.
-
-    Otherwise a generated client would send the default for an omitted field, which would overwrite the stored value.
-    """
+    """Otherwise, a generated client would send the default for an omitted field, and overwrite the stored value."""
     field.pop("default", None)
 
 
@@ -20,7 +17,6 @@ def build_openapi_media_types(kinds: Mapping[str, str]) -> dict[str, Any]:
 
 
 def build_openapi_error_response(status: int) -> dict[str, Any]:
-    """Build the OpenAPI response object for an error status."""
     return {
         "description": DEFAULT_DETAILS[status],
         "content": {CONTENT_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},

@@ -110,17 +110,13 @@ def format_timestamp(ms: float | None) -> str | None:
 
 
 def serialize_number(value: float) -> float | None:
-    """Round a number to six decimal places for JSON output.
-
-    Whole numbers become ints, and NaN and infinity become None.
-    """
+    """Round a number to six decimal places for JSON. Whole numbers become ints, and NaN and infinity become None."""
     if math.isnan(value) or math.isinf(value):
         return None
     return int(value) if value == int(value) and abs(value) < 2**53 else round(value, 6)
 
 
 def serialize_number_or_infinity(value: float) -> float | Literal["never"] | None:
-    """Serialize a number, using the string "never" for infinity."""
     return "never" if value == math.inf else serialize_number(value)
 
 

@@ -18,10 +18,7 @@ _SMALLEST_MAX_SIZE = 2000
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """The destination to which audit log entries are forwarded.
-
-    Display `label` rather than `url`, because a webhook URL can contain a secret.
-    """
+    """Where audit log entries are forwarded. Display `label`, not `url`, because a webhook URL can contain a secret."""
 
     scheme: str
     host: str = ""

@@ -17,10 +17,7 @@ Application = Callable[[Any, Any, Any], Awaitable[None]]
 
 
 def add_missing_base_path(application: Application) -> Application:
-    """Wrap an ASGI application so that it also accepts URLs without the base path.
-
-    Health checks and some proxies send such URLs.
-    """
+    """Make an ASGI application also accept URLs without the base path, which health checks and some proxies send."""
     if not BASE_PATH:
         return application
 

@@ -58,10 +58,7 @@ _NEED_DATABASE = frozenset(
 
 
 def get_default_data_dir() -> Path:
-    """Return the default data folder.
-
-    If Warren is installed as a package, the folder is in the user's home directory, so that upgrades don't delete it.
-    """
+    """An installed package keeps its data in the user's home directory, so that upgrades don't delete it."""
     return Path.home() / ".local" / "share" / "warren" if INSTALLED else BASE_DIR / "var"
 
 
@@ -81,10 +78,7 @@ def is_offline_check(arguments: Sequence[str]) -> bool:
 
 
 def describe_missing_database(arguments: Sequence[str], environment: Mapping[str, str] = os.environ) -> str:
-    """Return an error message if a command needs the database and it doesn't exist. Otherwise, return "".
-
-    `arguments` is the command's name followed by its options.
-    """
+    """Return an error message if a command needs a missing database, or else "". `arguments` starts with its name."""
     command = arguments[0] if arguments else ""
     if command not in _NEED_DATABASE and not command.startswith("axes_"):
         return ""

@@ -18,10 +18,7 @@ _SERVICE_LINK = re.compile(r"WARREN(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|POR
 
 
 def get_text(name: str, default: str = "") -> str:
-    """Return a setting from the environment, or `default` if it is not set.
-
-    An empty variable is treated as unset, because Docker Compose passes unset variables as empty strings.
-    """
+    """Return a setting, or `default` if it is unset or empty. Docker Compose passes unset variables as empty."""
     value = os.environ.get(name, "")
     if is_kubernetes_service_variable(name, value):
         value = ""
@@ -60,10 +57,7 @@ def get_settings_by_prefix(*prefixes: str) -> Mapping[str, str]:
 
 
 def is_kubernetes_service_variable(name: str, value: str) -> bool:
-    """Return whether an environment variable was injected by Kubernetes and is not a Warren setting.
-
-    For example, a Service named "warren" makes Kubernetes set WARREN_PORT=tcp://10.0.0.7:8000.
-    """
+    """A Service named "warren" makes Kubernetes set variables such as WARREN_PORT=tcp://10.0.0.7:8000."""
     is_port = name.endswith("_PORT") and value.startswith(("tcp://", "udp://", "sctp://"))
     return is_port or _SERVICE_LINK.fullmatch(name) is not None
 

@@ -17,10 +17,7 @@ PROCESS_VARIABLE = "_WARREN_PROCESS"
 
 
 class Formatter(JsonFormatter):
-    """Formats a log record as JSON with a fixed set of fields.
-
-    The record's `extra` attributes are left out, because they can contain task arguments.
-    """
+    """Writes a fixed set of fields. A record's `extra` attributes are left out: they can contain task arguments."""
 
     def add_fields(self, log_data: dict[str, Any], record: logging.LogRecord, message_dict: dict[str, Any]) -> None:
         log_data.update(

@@ -11,13 +11,9 @@ _INVITATION_SECRET = re.compile(r"(?<=/account/invitation/)[\w-]+")
 
 
 class InvitationSecretFilter(logging.Filter):
-    """Removes the secret token of invitation URLs from log messages.
-
-    This is needed because Django logs the path of every failed request, for example after a CSRF error.
-    """
+    """Hides the secret in invitation URLs. Django logs the path of every failed request, such as after a CSRF error."""
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Redact any invitation token in the log message. Always returns True."""
         if record.name.startswith("django."):
             message, count = _INVITATION_SECRET.subn("hidden", record.getMessage())
             if count:
@@ -39,7 +35,6 @@ class RepeatedErrorFilter(logging.Filter):
         self._seen: dict[tuple[str, str, str], tuple[float, int]] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Return whether to log the record. If so, append the number of suppressed repeats to its message."""
         if not record.exc_info or record.exc_info[0] is None:
             return True
         kind = (record.name, str(record.msg), record.exc_info[0].__name__)

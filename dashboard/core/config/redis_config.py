@@ -27,11 +27,7 @@ _INVALID_URL = (
 
 @dataclass(frozen=True, slots=True)
 class RedisConfig:
-    """The connection settings for Redis.
-
-    `label` identifies the server in logs and error messages, so it contains no password. `tls` holds the TLS options,
-    or None if TLS is not used.
-    """
+    """`label` identifies the server in logs and error messages, so it has no password. `tls` is None without TLS."""
 
     label: str
     broker_url: str = field(repr=False)
@@ -40,10 +36,7 @@ class RedisConfig:
 
 
 def load_redis_config() -> RedisConfig | None:
-    """Return the Redis settings from the environment, or None if Redis isn't used.
-
-    Raises ImproperlyConfigured if the settings are invalid.
-    """
+    """Return the Redis settings from the environment, or None if Redis isn't used. Raises ImproperlyConfigured."""
     url = env.get_text("WARREN_REDIS_URL").strip()
     sentinels = env.get_text("WARREN_REDIS_SENTINELS").replace(",", " ").split()
     if url.startswith("sentinel") or (sentinels and not url):
@@ -95,10 +88,7 @@ def _build_tls_options(scheme: str, parameters: dict[str, str]) -> dict[str, Any
 
 
 def _validate_tls_files(options: dict[str, Any]) -> None:
-    """Validate the TLS certificate and key files at startup.
-
-    With an invalid file, Celery would keep trying to connect forever.
-    """
+    """Check the files at startup, because with an invalid file, Celery would keep trying to connect forever."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if ca_file := options.get("ssl_ca_certs"):
         try:

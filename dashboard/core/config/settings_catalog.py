@@ -4,10 +4,7 @@ from typing import NamedTuple
 
 
 class Setting(NamedTuple):
-    """The documentation of an environment variable, or of several related ones.
-
-    `names` holds the variable names, separated by spaces. `purpose` and `default` are written in Markdown.
-    """
+    """Documents one variable, or several whose `names` are separated by spaces. The other fields are Markdown."""
 
     names: str
     purpose: str

@@ -24,10 +24,7 @@ _RESERVED_PARAMS = {
 
 @dataclass(frozen=True, slots=True)
 class OidcConfig:
-    """The settings of an OpenID Connect provider.
-
-    If `scopes` is empty, Warren chooses the scopes from the provider's discovery document.
-    """
+    """An OpenID Connect provider's settings. If `scopes` is empty, they are chosen from its discovery document."""
 
     discovery_url: str
     client_id: str
@@ -43,10 +40,7 @@ class OidcConfig:
 
 @dataclass(frozen=True, slots=True)
 class ProxyConfig:
-    """The settings of an authenticating reverse proxy.
-
-    The proxy's headers are trusted only if the connection comes from one of the `networks`.
-    """
+    """An authenticating reverse proxy's settings. Its headers are trusted only on connections from `networks`."""
 
     networks: tuple[IPv4Network | IPv6Network, ...]
     user_header: str
@@ -58,11 +52,7 @@ class ProxyConfig:
 
 @dataclass(frozen=True, slots=True)
 class SsoSettings:
-    """The single sign-on settings.
-
-    `max_age` is how long a member keeps access, counted from the last time that the identity provider or proxy
-    confirmed their account.
-    """
+    """`max_age` is how long a member keeps access after the identity provider or proxy last confirmed the account."""
 
     oidc: OidcConfig | None
     proxy: ProxyConfig | None
@@ -70,15 +60,11 @@ class SsoSettings:
 
     @property
     def enabled(self) -> bool:
-        """Whether a provider or a proxy is configured."""
         return bool(self.oidc or self.proxy)
 
 
 def load_sso_settings(environment: Mapping[str, str]) -> SsoSettings:
-    """Parse the WARREN_OIDC_*, WARREN_PROXY_AUTH_* and WARREN_SSO_* environment variables.
-
-    Raises ImproperlyConfigured if they are invalid.
-    """
+    """Parse the WARREN_OIDC_*, WARREN_PROXY_AUTH_* and WARREN_SSO_* variables. Raises ImproperlyConfigured."""
     # Compose files pass unset variables as empty strings.
     values = {name: value.strip() for name, value in environment.items() if value.strip()}
     oidc = _load_oidc_config(values)

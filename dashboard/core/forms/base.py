@@ -14,11 +14,7 @@ class Form(forms.Form):
         super().__init__(data, *args, **kwargs)
 
     def add_errors(self, problems: Mapping[str, str]) -> None:
-        """Add errors to the form from a mapping of field names to messages.
-
-        Fields that already have an error are skipped. If the form has no field with a given name, the message becomes a
-        non-field error.
-        """
+        """Add errors by field name. Fields that have an error are skipped, and unknown names give non-field errors."""
         for name, message in problems.items():
             if name not in self.fields:
                 self.add_error(None, message)

@@ -23,10 +23,7 @@ PROSE = {"spellcheck": False, "autocapitalize": False}
 
 
 class _Field(forms.Field):
-    """Base class for optional form fields with a label, help text and display options.
-
-    `example` is the placeholder, and `mono` selects a monospace font.
-    """
+    """The base of optional form fields. `example` is the placeholder, and `mono` selects a monospace font."""
 
     def __init__(
         self,
@@ -46,10 +43,7 @@ class _Field(forms.Field):
 
 
 class Text(_Field, forms.CharField):
-    """A text field that strips surrounding whitespace and removes NUL characters.
-
-    PostgreSQL can't store NUL characters. Pass `rows` to render the field as a textarea.
-    """
+    """A field that strips whitespace and removes NUL, which PostgreSQL can't store. Pass `rows` for a textarea."""
 
     def __init__(self, *args: Any, rows: int = 0, **kwargs: Any) -> None:
         if rows:
@@ -136,7 +130,6 @@ class Minutes(_Field):
         return format_rule_duration(value) if isinstance(value, int) else value
 
     def to_python(self, value: Any) -> int | None:
-        """Parse the duration into milliseconds."""
         text = (value or "").strip()
         try:
             return round(parse_duration_seconds(text, "min") * 1000) if text else self.default_ms

@@ -16,10 +16,7 @@ class BoundField(forms.BoundField):
 
     @property
     def aria_describedby(self) -> str:
-        """The HTML ID of the field's error message, or of its help text if there is no error.
-
-        Only one ID is needed, because templates/core/forms/field.html never shows both.
-        """
+        """The HTML ID of the error message, or else of the help text. core/forms/field.html never shows both."""
         if self.is_hidden or not (self.errors or self.help_text):
             return ""
         return f"{self.auto_id}-{'e' if self.errors else 'h'}"
@@ -38,7 +35,5 @@ class BoundField(forms.BoundField):
 
 
 class Renderer(TemplatesSetting):
-    """A form renderer that uses the project's templates."""
-
     field_template_name = "core/forms/field.html"
     bound_field_class = BoundField

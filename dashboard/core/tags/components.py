@@ -97,9 +97,7 @@ def moment(at: dt.datetime, *, seconds: bool = False) -> SafeString:
 
 @register.simple_block_tag
 def callout(content: SafeString, tone: str, *, role: str = "") -> SafeString:
-    """Render a message banner for the page. If it appears after the page loads, set the ARIA `role` to `alert` or
-    `status`.
-    """
+    """Render a message banner. If it appears after the page loads, set the ARIA `role` to `alert` or `status`."""
     spoken = format_html(' role="{}"', role) if role else ""
     icon_of = SafeString(cell_markup.render_state_icon(tone, tone))
     return format_html('<div class="callout callout--{}"{}>{}{}</div>', tone, spoken, icon_of, content)
@@ -116,10 +114,7 @@ def slot(context: template.Context, content: SafeString, name: str) -> str:
 
 
 class _ComponentNode(SimpleBlockNode):
-    """A block tag that receives the content of nested `{% slot %}` tags as keyword arguments.
-
-    Its own content is trimmed.
-    """
+    """A block tag that trims its content, and receives nested `{% slot %}` tags as keyword arguments."""
 
     def get_resolved_arguments(self, context: template.Context) -> tuple[list[Any], dict[str, Any]]:
         outer = context.render_context.get(_SLOTS)
@@ -148,10 +143,7 @@ def register_component[**P](
 
 
 def _render_element(name: str, css: str, *children: Any, **attributes: Any) -> SafeString:
-    """Render an HTML element, escaping its content.
-
-    Underscores in attribute names become hyphens. Attributes that are "" or False are omitted.
-    """
+    """Render an element, escaped. In attribute names, `_` becomes `-`. Attributes that are "" or False are omitted."""
     written = "".join(
         f" {key.replace('_', '-')}" + ("" if value is True else f'="{conditional_escape(value)}"')
         for key, value in {"class": " ".join(css.split()), **attributes}.items()
@@ -208,10 +200,7 @@ def page_header(
 
 @register.simple_block_tag
 def card_header(content: SafeString, title: str, *, note: str = "", state: str = "") -> SafeString:
-    """Render a standalone card header, for use as a section heading inside a card.
-
-    Anything between the opening and closing tags is shown after the title and `note`.
-    """
+    """Render a section heading inside a card. The tag's content is shown after the title and `note`."""
     before = state_icon(state) if state else ""
     return _render_element(
         "header", "card__h", before, _render_element("h2", "", title), _render_if_not_empty("span", "t3", note), content
@@ -394,9 +383,6 @@ def empty_state(content: SafeString, title: str = "") -> SafeString:
 
 @register.simple_tag
 def broker_label(broker: Any) -> SafeString:
-    """Render a broker's name, followed by a "Production" badge if it is a production broker.
-
-    `broker` can be any object with `name` and `production` attributes.
-    """
+    """Render the `name` of a broker or a similar object, followed by a badge if its `production` is true."""
     mark = SafeString(' <span class="env env--prod">Production</span>') if broker.production else ""
     return format_html("<bdi>{}</bdi>{}", formats.escape_bidi_controls(broker.name), mark)

@@ -31,7 +31,6 @@ class Period:
 
     @property
     def is_limited(self) -> bool:
-        """Whether the period has a start or an end."""
         return self.start_ms is not None or self.end_ms is not None
 
     @property

@@ -126,10 +126,7 @@ def get_range(name: str) -> tuple[str, int | None]:
 
 
 def build_rolling_window(name: str, now_ms: int, oldest_ms: int | None, problem: str = "", least_ms: int = 0) -> Window:
-    """Return a time window that ends now, such as the last hour.
-
-    The window is shortened if the stored history doesn't go back that far.
-    """
+    """Return a window that ends now. It is shortened if the stored history doesn't go back that far."""
     span = get_range(name)[1]
     stored = now_ms - oldest_ms if oldest_ms is not None else 0
     if span is None:
@@ -154,11 +151,7 @@ def shift_window(window: Window, shift_ms: int) -> Window:
 
 
 def choose_step_ms(span_ms: int, least_ms: int = 0) -> int:
-    """Choose the interval between chart points for a time range of length `span_ms`.
-
-    The result is the shortest round interval, such as 5 s or 1 min, that is at least `least_ms` and gives no more than
-    MAX_POINTS points.
-    """
+    """Return the shortest round interval, such as 5 s, of at least `least_ms` that gives at most MAX_POINTS points."""
     for step in _STEPS_S:
         if span_ms <= step * 1000 * MAX_POINTS and step * 1000 >= least_ms:
             return step * 1000
