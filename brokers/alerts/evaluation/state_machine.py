@@ -101,14 +101,11 @@ class AlertTransitions:
     gone: Flags
     missing: NDArray[np.int8]
 
-    def __len__(self) -> int:
-        return len(self.slots)
 
-
-def create_empty_state(at_ms: int = 0) -> ActiveAlerts:
+def create_empty_state() -> ActiveAlerts:
     """Return an evaluation state with no pending or firing alerts."""
     times, codes, values = np.empty(0, np.int64), np.empty(0, np.int8), np.empty(0)
-    return ActiveAlerts(at_ms, np.empty(0, np.uint32), codes, times, times, values, values, codes)
+    return ActiveAlerts(0, np.empty(0, np.uint32), codes, times, times, values, values, codes)
 
 
 def advance_alert_states(
