@@ -96,11 +96,11 @@ def build_scope_matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
 
 @dataclass(frozen=True, slots=True)
 class RemovedObjects:
-    """Objects that don't exist from `since_ms` on, or only until `until_ms`. An object can be listed several times."""
+    """Objects that don't exist from `since_ms` until `until_ms`. An object can be listed several times."""
 
     slots: Slots
     since_ms: NDArray[np.int64]
-    until_ms: NDArray[np.int64] | None = None
+    until_ms: NDArray[np.int64]
 
     @classmethod
     def from_periods(cls, periods: Sequence[tuple[int, int, int]]) -> RemovedObjects:
@@ -110,15 +110,11 @@ class RemovedObjects:
 
     def get_ids_deleted_as_of(self, moment_ms: int) -> Slots:
         """Return the IDs of the objects that didn't exist at the given time."""
-        if self.until_ms is None:
-            return self.slots[self.since_ms <= moment_ms]
         return self.slots[(self.since_ms <= moment_ms) & (moment_ms < self.until_ms)]
 
     def select_objects(self, slots: Slots) -> RemovedObjects:
         kept = np.isin(self.slots, slots)
-        return RemovedObjects(
-            self.slots[kept], self.since_ms[kept], None if self.until_ms is None else self.until_ms[kept]
-        )
+        return RemovedObjects(self.slots[kept], self.since_ms[kept], self.until_ms[kept])
 
 
 def add_out_of_scope_objects(gone: RemovedObjects, active: Slots, watched: Slots) -> RemovedObjects:
@@ -129,17 +125,15 @@ def add_out_of_scope_objects(gone: RemovedObjects, active: Slots, watched: Slots
     missing = active[~np.isin(active, watched) & ~np.isin(active, gone.slots)].tolist() if len(active) else []
     if not missing:
         return gone
-    slots, since = [*gone.slots.tolist(), *missing], [*gone.since_ms.tolist(), *([0] * len(missing))]
-    return RemovedObjects(np.array(slots, np.uint32), np.array(since, np.int64))
+    periods = list(zip(gone.slots.tolist(), gone.since_ms.tolist(), gone.until_ms.tolist(), strict=True))
+    return RemovedObjects.from_periods(periods + [(slot, 0, FOREVER_MS) for slot in missing])
 
 
 def find_removed_objects(kind: Kind, directory: ObjectIndex) -> RemovedObjects:
     """Return the deleted objects of one kind."""
     objects = directory.by_slot.get(kind, {}).values()
-    gone = sorted((entry.slot, entry.gone_ms) for entry in objects if entry.gone_ms is not None)
-    return RemovedObjects(
-        np.array([slot for slot, _ in gone], np.uint32), np.array([since for _, since in gone], np.int64)
-    )
+    periods = sorted((entry.slot, entry.gone_ms, FOREVER_MS) for entry in objects if entry.gone_ms is not None)
+    return RemovedObjects.from_periods(periods)
 
 
 @dataclass(slots=True)
