@@ -13,7 +13,7 @@ from brokers.alerts.evaluation.absence import find_past_absences
 from brokers.alerts.evaluation.aggregation import Aggregator
 from brokers.alerts.evaluation.condition import Values
 from brokers.alerts.evaluation.evaluate import evaluate_samples
-from brokers.alerts.evaluation.record import find_alert_object
+from brokers.alerts.evaluation.record import find_alert_object, iter_state_changes
 from brokers.alerts.evaluation.state_machine import (
     ActiveAlerts,
     AlertTransitions,
@@ -246,10 +246,7 @@ def _build_simulated_alerts(
         return SimulatedAlert(broker, slot, vhost, name, began[slot], fired.pop(slot), ended_ms, peaks[slot])
 
     for moment in changes:
-        gone = set(moment.slots[moment.gone].tolist())
-        for slot, before, after, peak in zip(
-            *(column.tolist() for column in (moment.slots, moment.before, moment.after, moment.peak)), strict=True
-        ):
+        for slot, before, after, _, peak, is_gone, _ in iter_state_changes(moment):
             if before == Stage.INACTIVE:
                 began[slot] = moment.at_ms - rule.condition.peak_window_ms
             peaks[slot] = peak
@@ -258,9 +255,8 @@ def _build_simulated_alerts(
             if after == Stage.RECOVERING and before != after:
                 over[slot] = moment.at_ms
             if after == Stage.INACTIVE and slot in fired:
-                yield build_simulated_alert(
-                    slot, over[slot] if before == Stage.RECOVERING and slot not in gone else moment.at_ms
-                )
+                has_recovered = before == Stage.RECOVERING and not is_gone
+                yield build_simulated_alert(slot, over[slot] if has_recovered else moment.at_ms)
     # A change holds the peak so far. An alert that is still firing may have peaked since.
     peaks.update(zip(open_yet.slots.tolist(), open_yet.peak.tolist(), strict=True))
     for slot in list(fired):

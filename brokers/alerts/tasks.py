@@ -23,13 +23,6 @@ def tidy() -> int:
     never_fired = Alert.objects.exclude(state__in=OPEN).filter(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS)
     silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS)
     without_group = Silence.objects.filter(until=Until.UNDONE, groups=None, created_ms__lt=now - DAY_MS)
-    return (
-        delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
-        + delete_in_batches(ended)
-        + delete_in_batches(never_fired)
-        + delete_in_batches(silences)
-        + delete_in_batches(without_group)
-        + delete_in_batches(
-            Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
-        )
-    )
+    recipients = Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS)
+    notifications = Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
+    return sum(map(delete_in_batches, (recipients, ended, never_fired, silences, without_group, notifications)))

@@ -99,7 +99,7 @@ def save_alert_changes(
     for rule, moment in sorted(by_rule, key=lambda pair: pair[1].at_ms):
         if rule.key not in severities:
             continue
-        for slot, before, after, value, peak, gone, missing in _iter_state_changes(moment):
+        for slot, before, after, value, peak, gone, missing in iter_state_changes(moment):
             alert = alerts.get((rule.id, slot))
             if alert is None:
                 alert = alerts[rule.id, slot] = _build_alert(broker, directory, rule, slot, moment.at_ms)
@@ -230,7 +230,7 @@ def _update_alert_state(
         alert.ended_by = ended_by or alert.ended_by
 
 
-def _iter_state_changes(changes: AlertTransitions) -> Iterable[tuple[int, int, int, float, float, bool, int]]:
+def iter_state_changes(changes: AlertTransitions) -> Iterable[tuple[int, int, int, float, float, bool, int]]:
     columns = (
         changes.slots,
         changes.before,

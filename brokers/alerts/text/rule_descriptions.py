@@ -90,9 +90,8 @@ def describe_rule_scope(rule: Rule) -> str:
     kind = Kind(rule.kind)
     if kind is Kind.BROKER:
         return format_display_name(rule.broker) if rule.broker else "all brokers"
-    name = "dead-letter queues" if rule.dead_letters else f"{kind}s"
     scope = build_scope(rule)
-    what = scope.names.describe(name)
+    what = words.describe_selection(rule)
     if scope.consumed or scope.backlogs:
         what += f" {'and' if scope.names.exclude else 'except'} {'streams' if scope.backlogs else 'dead-letter queues'}"
     vhost = f" in {format_display_name(rule.vhost)}" if rule.vhost else ""

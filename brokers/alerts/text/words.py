@@ -161,26 +161,19 @@ def describe_firing_alert(alert: Alert, now_ms: int) -> str:
 
 def describe_resolved_alert(alert: Alert) -> str:
     """Describe a resolved alert, its duration and its peak value in one line."""
-    lasted = formats.format_duration(((alert.ended_ms or alert.began_ms) - alert.began_ms) / 1000)
+    subject = describe_alert_object(alert)
     if why := alert.ending or _describe_end(alert):
-        return f"{describe_alert_object(alert)}: {why}"
+        return f"{subject}: {why}"
     rule = alert.rule
+    lasted = formats.format_duration(((alert.ended_ms or alert.began_ms) - alert.began_ms) / 1000)
+    resolved = f"{subject}: resolved after {lasted}"
     if alert.missing:
         back = "the data is back" if alert.missing == "no_data" else f"a matching {rule.kind} exists again"
-        return f"{describe_alert_object(alert)}: resolved after {lasted}; {back}"
-    if (
-        alert.peak is None
-        or rule.states
-        or rule.predict_ms
-        or not describe_threshold(rule)
-        or rule.measure == "staleness"
-    ):
-        return f"{describe_alert_object(alert)}: resolved after {lasted}"
+        return f"{resolved}; {back}"
+    if alert.peak is None or rule.predict_ms or not describe_threshold(rule) or rule.measure == "staleness":
+        return resolved
     extreme = "lowest" if rule.below is not None else "peak"
-    return (
-        f"{describe_alert_object(alert)}: resolved after {lasted}; {extreme} {describe_compared_metric(rule)} "
-        f"{format_value_or_threshold(rule, alert.peak)}"
-    )
+    return f"{resolved}; {extreme} {describe_compared_metric(rule)} {format_value_or_threshold(rule, alert.peak)}"
 
 
 def get_ending(alert: Alert) -> str:
