@@ -87,7 +87,7 @@ def describe_alerts(alerts: Sequence[Alert], describe: Callable[[Alert], str], p
             ending=words.get_ending(alert),
             severity=alert.severity,
         )
-        for alert in sorted(alerts, key=_build_alert_sort_key(first))[:MOST_OBJECTS]
+        for alert in sorted(alerts, key=_get_alert_order)[:MOST_OBJECTS]
     ]
     is_alike = all(alert.missing == first.missing for alert in alerts)
     return Subjects(
@@ -197,12 +197,8 @@ def truncate_lines(lines: Sequence[str], count: int) -> list[str]:
     return [*lines[:MOST_LINES], *([f"and {more:,} more"] if more > 0 else [])]
 
 
-def _build_alert_sort_key(first: Alert) -> Callable[[Alert], float]:
-    """Return a key function that sorts alerts by how far they are past their threshold, worst first."""
-    sign = 1 if first.rule.below is not None else -1
-
-    def get_sort_key(alert: Alert) -> float:
-        value = alert.peak if alert.peak is not None else alert.value
-        return float("inf") if value is None else sign * value
-
-    return get_sort_key
+def _get_alert_order(alert: Alert) -> float:
+    """Sort the alerts of one rule by how far they are past its threshold, worst first."""
+    sign = 1 if alert.rule.below is not None else -1
+    value = alert.peak if alert.peak is not None else alert.value
+    return float("inf") if value is None else sign * value

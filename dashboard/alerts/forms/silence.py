@@ -9,7 +9,6 @@ from dashboard.accounts.audit import Actor
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.actions import alerts as acting
 from dashboard.alerts.forms.silence_period import SilencePeriodForm
-from dashboard.alerts.queries.visible_alerts import can_view_all_rules
 from dashboard.common.queues.selection_form import SelectionForm
 from dashboard.core.forms import fields
 from dashboard.core.ids import parse_id
@@ -45,7 +44,8 @@ class SilenceForm(SilencePeriodForm, SelectionForm):
         self.brokers += [
             (str(one.pk), one.name) for one in Broker.objects.order_by("name") if operated & {None, one.pk}
         ]
-        self.rules = list(Rule.objects.order_by("name").values_list("pk", "name")) if can_view_all_rules(rights) else []
+        sees_all_rules = rights.has_role(Role.VIEWER)
+        self.rules = list(Rule.objects.order_by("name").values_list("pk", "name")) if sees_all_rules else []
         self.fields["broker"] = fields.OpenChoice("Broker", choices=self.brokers)
         self.fields["rule"] = fields.OpenChoice("Rule", choices=[("", "All rules"), *self.rules])
 

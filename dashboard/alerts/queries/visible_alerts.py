@@ -9,7 +9,7 @@ from django.db.models import Case, F, QuerySet, When
 from brokers.alerts.models import Alert
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from dashboard.accounts.rights import Rights, Role
+from dashboard.accounts.rights import Rights
 
 # A query expression for an alert's vhost, which is empty for nodes and brokers.
 PLACE = Case(When(kind=Kind.VHOST.value, then=F("object")), default=F("vhost"))
@@ -20,13 +20,9 @@ def get_visible_brokers(rights: Rights) -> dict[int, Broker]:
     return {broker.pk: broker for broker in Broker.objects.order_by("name") if rights.can_see_broker(broker.pk)}
 
 
-def get_alert_vhost(alert: Alert) -> str:
-    """Return the vhost that an alert is about, or "" if the alert is about a node or a broker."""
-    return alert.object if alert.kind == Kind.VHOST else alert.vhost
-
-
 def can_view_alert(rights: Rights, alert: Alert) -> bool:
-    return can_view_alerts_in_vhost(rights, alert.broker_id, get_alert_vhost(alert))
+    vhost = alert.object if alert.kind == Kind.VHOST else alert.vhost
+    return can_view_alerts_in_vhost(rights, alert.broker_id, vhost)
 
 
 def can_view_alerts_in_vhost(rights: Rights, broker_id: int, vhost: str) -> bool:
@@ -41,8 +37,3 @@ def list_visible_alert_ids(rights: Rights, alerts: QuerySet[Alert]) -> list[int]
     """Return the IDs of the alerts in a queryset that the user can see, without loading the models."""
     rows = alerts.annotate(place=PLACE).values_list("pk", "broker_id", "place")
     return [pk for pk, broker_id, vhost in rows.iterator() if can_view_alerts_in_vhost(rights, broker_id, vhost)]
-
-
-def can_view_all_rules(rights: Rights) -> bool:
-    """Return whether a user may read all rules and channels, which requires access to all brokers."""
-    return rights.has_role(Role.VIEWER)
