@@ -23,6 +23,5 @@ def get_problem_identity_for_alert(alert: Alert) -> ProblemIdentity:
 
     The alert's rule must already be loaded.
     """
-    return build_problem_identity(
-        alert.broker_id, alert.kind, alert.vhost, alert.object, get_problem_code_for_rule(alert.rule, alert.slot)
-    )
+    code = get_problem_code_for_rule(alert.rule, alert.slot)
+    return build_problem_identity(alert.broker_id, alert.kind, alert.vhost, alert.object, code)

@@ -65,9 +65,8 @@ class DeliveryThreads:
         """Start a thread for each channel with due notifications, and return how many were started."""
         with self._looking:
             self._threads = {pk: thread for pk, thread in self._threads.items() if not _can_replace_thread(thread)}
-            waiting = set(get_due_notifications().order_by().values_list("channel_id", flat=True).distinct()) - set(
-                self._threads
-            )
+            due = get_due_notifications().order_by().values_list("channel_id", flat=True).distinct()
+            waiting = set(due) - set(self._threads)
             begun = sorted(waiting)[: CHANNELS_AT_ONCE - len(self._threads)]
             for channel_id in begun:
                 thread = threading.Thread(

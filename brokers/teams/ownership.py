@@ -143,9 +143,8 @@ class Owners:
         profile = self._stored.profiles.get((broker.pk, vhost, name))
         if profile is not None and profile.team_id in self.teams:
             return self.teams[profile.team_id], None
-        pattern = self._get_matcher(broker).match(
-            vhost, name, partial(self._work_queues.is_work_queue, broker.pk, vhost, name)
-        )
+        is_work_queue = partial(self._work_queues.is_work_queue, broker.pk, vhost, name)
+        pattern = self._get_matcher(broker).match(vhost, name, is_work_queue)
         return (self.teams[pattern.team_id] if pattern else None), pattern
 
     def _find_owner_of_dead_letter_sources(self, broker: Broker, vhost: str, name: str) -> Team | None:

@@ -44,9 +44,8 @@ def choose_notification_channels(rule: Rule, owner: Team | None, enabled: Sequen
     def select_channels_by_name(names: Collection[str]) -> list[Channel]:
         return [channel for channel in enabled if channel.name in names]
 
-    team_channels, team_escalation = (
-        (select_channels_by_name(team.notify), select_channels_by_name(team.escalate_to)) if team else ([], [])
-    )
+    team_channels = select_channels_by_name(team.notify if team else ())
+    team_escalation = select_channels_by_name(team.escalate_to if team else ())
     named = list(dict.fromkeys([*team_channels, *select_channels_by_name(rule.notify)]))
     chosen = named or [channel for channel in enabled if channel.fallback]
     first = [channel for channel in chosen if RANKS[rule.severity] <= RANKS[channel.least]]
@@ -69,9 +68,8 @@ class ProblemRouter:
         """Choose the owner's channels, or else the fallback channels."""
         has_channel = owner is not None and any(channel.name in owner.notify for channel in self._channels)
         names = [] if has_channel else [channel.name for channel in self.catch_all]
-        return choose_notification_channels(
-            Rule(severity=severity, notify=names, notify_owners=True), owner, self._channels
-        )
+        rule = Rule(severity=severity, notify=names, notify_owners=True)
+        return choose_notification_channels(rule, owner, self._channels)
 
     def list_member_channels(self, username: str) -> list[Channel]:
         """Return the channels of a member's teams. Members have no address of their own."""

@@ -60,11 +60,9 @@ def save_team(document: TeamDocument, team: Team | None, changed_by: str) -> Tea
     team.name, team.runbook, team.changed_by = document.name, document.runbook, changed_by[:150]
     set_team_patterns(team, document.queues)
     team.expected = [pattern.model_dump(exclude_defaults=True) for pattern in document.expected]
-    team.notify, team.escalate_to, team.escalate_after_ms = (
-        document.notify,
-        document.escalate_to,
-        document.escalate_after,
-    )
+    team.notify = document.notify
+    team.escalate_to = document.escalate_to
+    team.escalate_after_ms = document.escalate_after
     team.save()
     if document.members is not None:
         team.members.set(get_user_model().objects.filter(username__in=document.members))

@@ -68,12 +68,8 @@ class PatternForm(SelectionForm):
         try:
             self.pattern = PatternDocument.model_validate(self.cleaned_data | self.selection.to_fields("name"))
         except pydantic.ValidationError as error:
-            self.add_errors(
-                {
-                    "include" if name in {"", "name"} else name: message
-                    for name, message in get_field_errors(error).items()
-                }
-            )
+            errors = get_field_errors(error)
+            self.add_errors({"include" if name in {"", "name"} else name: text for name, text in errors.items()})
 
 
 class MemberForm(Form):

@@ -29,9 +29,8 @@ def preview_rule_import(documents: Sequence[RuleDocument]) -> Difference:
     names = {document.name for document in documents}
     # Operators' rules are not expected in the file, so pruning must not delete them.
     rules = (rule for rule in Rule.objects.order_by("name") if not rule.self_service or rule.name in names)
-    return replace(
-        diff_rules(documents, rules), warnings=(*_warn_about_channels(documents), *list_import_warnings(documents))
-    )
+    diff = diff_rules(documents, rules)
+    return replace(diff, warnings=(*_warn_about_channels(documents), *list_import_warnings(documents)))
 
 
 def _warn_about_channels(documents: Sequence[RuleDocument]) -> list[str]:

@@ -185,9 +185,8 @@ class RuleMatchCache:
             touched = np.array([*(entry.slot for entry in fresh), *(before.keys() - by_slot.keys())], np.uint32)
             if len(touched):
                 self.objects[kind] = dict(by_slot)
-                self._update_matches_for_changed_objects(
-                    kind, touched, [entry for entry in fresh if entry.gone_ms is None]
-                )
+                existing = [entry for entry in fresh if entry.gone_ms is None]
+                self._update_matches_for_changed_objects(kind, touched, existing)
         self.directory, self.revision = directory, directory.revision
 
     def _update_matches_for_changed_objects(self, kind: str, touched: Slots, fresh: Sequence[KnownObject]) -> None:

@@ -40,20 +40,16 @@ def describe_effective_threshold(rule: Rule, broker_id: int, slot: int, now_ms: 
 
 def _get_noise_floor(rule: Rule) -> float | None:
     kind = Kind(rule.kind)
-    return (
-        NOISE_FLOORS[get_metric_unit(kind, rule.measure)]
-        if rule.usual and has_usual_range(kind, rule.measure)
-        else None
-    )
+    if not (rule.usual and has_usual_range(kind, rule.measure)):
+        return None
+    return NOISE_FLOORS[get_metric_unit(kind, rule.measure)]
 
 
 def _describe_window(rule: Rule) -> str:
     window_ms = get_peak_window_ms(rule)
-    return (
-        f" The rule compares the busiest minute of the last {formats.format_duration(window_ms / 1000)}."
-        if window_ms
-        else ""
-    )
+    if not window_ms:
+        return ""
+    return f" The rule compares the busiest minute of the last {formats.format_duration(window_ms / 1000)}."
 
 
 def _format_value(rule: Rule, value: float) -> str:

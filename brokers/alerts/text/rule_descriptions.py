@@ -164,8 +164,6 @@ def format_alert_value(rule: Rule, value: float) -> str:
 
 def format_current_metric_value(rule: Rule, value: float) -> str:
     """Format an alert's current value. Only an average is a multiple of the usual range."""
-    return (
-        words.format_metric_value(rule, value)
-        if rule.usual and not rule.window_ms and not math.isnan(value)
-        else format_alert_value(rule, value)
-    )
+    if rule.usual and not rule.window_ms and not math.isnan(value):
+        return words.format_metric_value(rule, value)
+    return format_alert_value(rule, value)

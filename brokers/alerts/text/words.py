@@ -79,10 +79,8 @@ def describe_measured_value(rule: Rule, value: float | None) -> str:
     if value is None:
         return f"{name} unknown"
     if rule.predict_ms:
-        return (
-            f"{name} predicted to reach {format_value_or_threshold(rule, value)} in "
-            f"{formats.format_duration(rule.predict_ms / 1000)}"
-        )
+        ahead = formats.format_duration(rule.predict_ms / 1000)
+        return f"{name} predicted to reach {format_value_or_threshold(rule, value)} in {ahead}"
     return f"{name} {format_value_or_threshold(rule, value)}"
 
 

@@ -119,12 +119,11 @@ class RuleSampleReader:
     ) -> dict[Aggregate, MetricSamples]:
         wanted = aggregator.select_rules(rules)
         aggregator.catch_up(wanted, self.after_ms, self._read_earlier_history)
-        return {
-            aggregate: aggregator.add_samples(
-                aggregate, self._get_series(aggregate.kind, slots, aggregate.inputs), slots
-            )
-            for aggregate, slots in wanted.items()
-        }
+        samples = {}
+        for aggregate, slots in wanted.items():
+            series = self._get_series(aggregate.kind, slots, aggregate.inputs)
+            samples[aggregate] = aggregator.add_samples(aggregate, series, slots)
+        return samples
 
     def _read_earlier_history(
         self, kind: Kind, slots: Slots, names: Sequence[str], after_ms: int, step_ms: int

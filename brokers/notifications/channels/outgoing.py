@@ -134,9 +134,8 @@ def _summarize_or_raise(url: str, response: Response, excerpt: bytes, *, allow_w
 def build_response_error(detail: str, response: Response) -> DeliveryError:
     """Return the error for a failed response. A timeout or rate limit concerns the receiver, not this one message."""
     refused = 400 <= response.status_code < 500 and response.status_code not in {408, 425, 429}
-    return DeliveryError(
-        detail, is_refused=refused, again_ms=parse_retry_after(response.headers.get("Retry-After", ""))
-    )
+    again_ms = parse_retry_after(response.headers.get("Retry-After", ""))
+    return DeliveryError(detail, is_refused=refused, again_ms=again_ms)
 
 
 def parse_retry_after(retry_after: str) -> int:

@@ -156,9 +156,8 @@ class FiringNotifier:
         row, evidence = entry
         if (alert := evidence.alert) and alert.rule.measure in OF_A_QUEUE and not alert.missing:
             fields = {"slot": alert.slot, "severity": alert.severity, "began_ms": alert.began_ms}
-            if self._recurrences.find_mute_for_alert(
-                Alert(rule=alert.rule, broker_id=self._broker_id, kind=row.kind, **fields)
-            ):
+            unsaved = Alert(rule=alert.rule, broker_id=self._broker_id, kind=row.kind, **fields)
+            if self._recurrences.find_mute_for_alert(unsaved):
                 return Hold.RECURRING, ""
         if row.sent_ms is not None:
             return "", ""

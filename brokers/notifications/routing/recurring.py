@@ -49,10 +49,8 @@ class RecurringAlertDetector:
         The alert's rule must already be loaded.
         """
         rule = alert.rule
-        if (
-            not (rule.mute_recurring and can_mute_as_recurring(alert.kind, rule.measure))
-            or alert.severity == Severity.CRITICAL
-        ):
+        can_mute = rule.mute_recurring and can_mute_as_recurring(alert.kind, rule.measure)
+        if not can_mute or alert.severity == Severity.CRITICAL:
             return None
         group = alert.rule_id, alert.broker_id
         if group not in self._durations_ms:

@@ -49,19 +49,16 @@ def _build_detail_lines_by_alert_id(alerts: Sequence[Alert]) -> dict[int, str]:
     first = alerts[0]
     if first.rule.measure == STALENESS:
         state = PollState.objects.filter(broker=first.broker_id).first()
-        return (
-            {first.pk: truncate_as_single_line(state.error_detail.rstrip("."), 300)}
-            if state and state.error_detail
-            else {}
-        )
+        if not (state and state.error_detail):
+            return {}
+        return {first.pk: truncate_as_single_line(state.error_detail.rstrip("."), 300)}
     snapshot = get_latest_snapshot(first.broker_id) if first.kind == Kind.QUEUE else None
     if snapshot is None:
         return {}
 
     def describe_queue(alert: Alert) -> str:
-        ready, consumers = (
-            get_current_value(snapshot, Kind.QUEUE, alert.slot, name) for name in ("ready", "consumers")
-        )
+        ready = get_current_value(snapshot, Kind.QUEUE, alert.slot, "ready")
+        consumers = get_current_value(snapshot, Kind.QUEUE, alert.slot, "consumers")
         is_repeated = first.rule.measure == "consumer_state" and consumers == 0
         parts = (
             "" if first.rule.measure in {"ready", "total"} else _format_ready_message_count(ready),

@@ -122,9 +122,8 @@ def describe_problems(
         for row in rows[:MOST_OBJECTS]
     ]
     count, is_incident = len({row.problem_key for row in rows}), rows[0].group.startswith("incident:")
-    return Subjects(
-        title, broker, objects, count, get_highest_severity(row.severity for row in rows), path, is_incident=is_incident
-    )
+    severity = get_highest_severity(row.severity for row in rows)
+    return Subjects(title, broker, objects, count, severity, path, is_incident=is_incident)
 
 
 def _name_problem_object(broker: str, row: Recipient) -> str:

@@ -55,9 +55,8 @@ def build_resolved_message(
 def _get_history_path(broker_id: int, ended: Sequence[Alert | Recipient]) -> str:
     """Return History for the time in which these were open."""
     period = {"from": min(one.began_ms for one in ended), "to": max(one.ended_ms or 0 for one in ended) or None}
-    return reverse(
-        "pages:broker_alert_history", args=[broker_id], query={name: at for name, at in period.items() if at}
-    )
+    query = {name: at for name, at in period.items() if at}
+    return reverse("pages:broker_alert_history", args=[broker_id], query=query)
 
 
 def _get_alerts_path(alerts: Sequence[Alert]) -> str:

@@ -170,9 +170,8 @@ def _vhost_exists_on_broker(broker: Broker, vhost: str) -> bool:
         return False
     try:
         clients = get_http_clients(broker)
-        return any(
-            record.name == vhost for record in Management(clients.endpoint, client=clients.management).list_vhosts()
-        )
+        vhosts = Management(clients.endpoint, client=clients.management).list_vhosts()
+        return any(record.name == vhost for record in vhosts)
     except BrokerError, DecryptionError:
         return False
 

@@ -70,9 +70,8 @@ def save_rule(actor: Actor, document: RuleDocument, rule: Rule | None = None) ->
         "before": dump_rule_document(rule_to_document(rule)) if rule else {},
         "after": dump_rule_document(document),
     }
-    with _audit_rule_action(
-        actor, "rule.change" if rule else "rule.add", rule, document_to_rule(document), intent
-    ) as done:
+    action = "rule.change" if rule else "rule.add"
+    with _audit_rule_action(actor, action, rule, document_to_rule(document), intent) as done:
         name_taken = ActionRefusedError(f"A rule named {document.name!r} already exists. Enter another name.")
         if Rule.objects.filter(name=document.name).exclude(pk=rule.pk if rule else 0).exists():
             raise name_taken

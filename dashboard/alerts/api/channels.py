@@ -84,11 +84,10 @@ def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -
     columns = body.model_dump(exclude_none=True, exclude={"name", "settings"}, mode="json")
     name = body.name or channel.name
     try:
-        return _serialize_saved_channel(
-            acting.save_channel(get_api_actor(request), name, channel.kind, body.settings, columns, channel)
-        )
+        channel = acting.save_channel(get_api_actor(request), name, channel.kind, body.settings, columns, channel)
     except FormError as error:
         raise ProblemError(422, errors=error.problems) from error
+    return _serialize_saved_channel(channel)
 
 
 @router.delete(

@@ -67,10 +67,8 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
         raise ProblemError(422, errors={"from": "`from` must be earlier than `to`."})
     rule = compile_rule(document_to_rule(body))
     episodes = backtest.Backtest.load(rule, Broker.objects.order_by("name"), start_ms, end_ms).run()
-    return {
-        "total": len(episodes),
-        "items": [_serialize_backtest_alert(body.kind, episode) for episode in episodes[:_EPISODES]],
-    }
+    items = [_serialize_backtest_alert(body.kind, episode) for episode in episodes[:_EPISODES]]
+    return {"total": len(episodes), "items": items}
 
 
 @router.get(

@@ -244,10 +244,8 @@ class RuleForm(SelectionForm):
             if text := data.get(side, "").strip():
                 data["compare"] = side
                 data["threshold"] = self._convert_linked_threshold(text)
-        threshold, duration = (
-            self.scale.format_for_input(self.scale.default),
-            USUAL_FOR if self.usual else DEFAULT_FOR,
-        )
+        threshold = self.scale.format_for_input(self.scale.default)
+        duration = USUAL_FOR if self.usual else DEFAULT_FOR
         side = "below" if self.measure == "running" else "above"
         for name, default in {"compare": side, "threshold": threshold, "for": duration, "severity": "warning"}.items():
             data.setdefault(name, default)
@@ -300,10 +298,9 @@ class RuleForm(SelectionForm):
 
     def _is_field_unchanged(self, name: str) -> bool:
         """Return whether the user left a field unchanged, in which case its exact stored value is kept."""
-        same_measure = self.stored and (self.stored.kind, self.stored.measure) == (self.kind.value, self.measure)
-        return bool(
-            same_measure and self.stored and get_rule_threshold_unit(self.stored) == self.scale
-        ) and self._is_text_unchanged(name)
+        if not self.stored or (self.stored.kind, self.stored.measure) != (self.kind.value, self.measure):
+            return False
+        return get_rule_threshold_unit(self.stored) == self.scale and self._is_text_unchanged(name)
 
     def clean(self) -> None:
         """Build the rule from the form's values, and validate it in the same way as the API does."""
@@ -325,9 +322,8 @@ class RuleForm(SelectionForm):
         if self.kind is Kind.BROKER:
             values |= {"object": "", "include": [], "exclude": []}
         if not self.access.has_role_on_broker_and_vhost(Role.VIEWER, values["broker"], values["vhost"]):
-            is_own_broker = any(
-                broker == values["broker"] for broker, _ in self.access.list_scopes_with_role(Role.VIEWER)
-            )
+            scopes = self.access.list_scopes_with_role(Role.VIEWER)
+            is_own_broker = any(broker == values["broker"] for broker, _ in scopes)
             field = "vhost" if is_own_broker and self.is_vhost_field_visible else "broker"
             self.add_error(field, self.access.describe_missing_role_for_rule(Role.VIEWER))
             return

@@ -45,6 +45,7 @@ def list_channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
     rows = []
     for channel in channels:
         icon, says = _describe_state(channel, zone, now_ms)
+        is_used = channel.fallback or channel.name in selected or channel.weekly_report == WeeklyReport.ALL
         rows.append(
             ChannelRow(
                 channel=channel,
@@ -53,9 +54,7 @@ def list_channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
                 icon=icon,
                 says=says,
                 waiting=waiting.get(channel.pk, 0),
-                is_unused=not (
-                    channel.fallback or channel.name in selected or channel.weekly_report == WeeklyReport.ALL
-                ),
+                is_unused=not is_used,
                 deprecation=get_deprecation_warning(channel),
             )
         )

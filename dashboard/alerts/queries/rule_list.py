@@ -31,11 +31,8 @@ _TONES = {"paused": "idle", "queued": "idle", "catching": "notice"}
 
 def list_rules_in_scope(access: RuleAccess, broker: Broker | None, vhost: str) -> list[Rule]:
     """Return the alert rules for a broker and vhost that the user can view, sorted by name."""
-    return [
-        rule
-        for rule in Rule.objects.order_by("name")
-        if access.may_view(rule) and is_rule_applicable(rule, broker, vhost)
-    ]
+    rules = Rule.objects.order_by("name")
+    return [rule for rule in rules if access.may_view(rule) and is_rule_applicable(rule, broker, vhost)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,10 +41,8 @@ class RulePreview:
         """A sentence such as `This rule applies to 7 queues: payments.capture and 6 more.`"""
         if not self.count:
             return f"No matching {self.kind}s."
-        return (
-            f"This rule applies to {format_quantity(self.count, self.kind)}: "
-            f"{format_truncated_list(self.names, self.count)}."
-        )
+        names = format_truncated_list(self.names, self.count)
+        return f"This rule applies to {format_quantity(self.count, self.kind)}: {names}."
 
     @property
     def current_matches_description(self) -> str:

@@ -94,12 +94,8 @@ def list_teams(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     that you can see.
     """
     directory = VisibleTeams(get_api_rights(request))
-    return build_page(
-        request,
-        query,
-        [_serialize_team(directory, team) for team in directory.teams[query.page_slice]],
-        len(directory.teams),
-    )
+    items = [_serialize_team(directory, team) for team in directory.teams[query.page_slice]]
+    return build_page(request, query, items, len(directory.teams))
 
 
 @router.post("/teams", operation_id="add_team", response={201: SavedTeam}, summary="Add a team")
@@ -151,10 +147,9 @@ def delete_team(request: HttpRequest, team_id: int) -> Status[None]:
 )
 def list_ownership(request: HttpRequest, broker_id: int, query: Query[OwnershipQuery]) -> dict[str, Any]:
     """List the owner, description and runbook of each queue, sorted by vhost and queue name."""
-    broker = get_broker_or_404(get_api_rights(request), broker_id)
-    rows = build_visible_queue_rows(
-        get_api_rights(request), list_broker_states(get_api_rights(request), clock.now_ms(), [broker_id])
-    )
+    rights = get_api_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    rows = build_visible_queue_rows(rights, list_broker_states(rights, clock.now_ms(), [broker_id]))
     vhosts, names, teams = rows.get_text_column("vhost"), rows.get_text_column("name"), get_owner_column(rows)
     queues = sorted(
         (vhosts.get_text(row), names.get_text(row))
@@ -164,12 +159,8 @@ def list_ownership(request: HttpRequest, broker_id: int, query: Query[OwnershipQ
         and query.owner in {"", teams.get_text(row) or NO_TEAM}
     )
     owners = load_owners()
-    return build_page(
-        request,
-        query,
-        [_serialize_ownership(owners, broker, *queue) for queue in queues[query.page_slice]],
-        len(queues),
-    )
+    items = [_serialize_ownership(owners, broker, *queue) for queue in queues[query.page_slice]]
+    return build_page(request, query, items, len(queues))
 
 
 @router.put(

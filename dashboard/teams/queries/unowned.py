@@ -66,9 +66,8 @@ class UnownedQueue:
 
 def find_indexes_of_unowned_queues(rows: QueueRows) -> Indices:
     """Return the row indexes of queues without an owner, except exclusive queues and Warren's own."""
-    is_exclusive = rows.get_text_column("features").build_mask_of_matching_rows(
-        lambda features: "Excl" in features.split()
-    )
+    features = rows.get_text_column("features")
+    is_exclusive = features.build_mask_of_matching_rows(lambda text: "Excl" in text.split())
     is_own = rows.get_text_column("name").build_mask_of_matching_rows(is_own_queue)
     return np.flatnonzero((get_owner_column(rows).codes < 0) & ~is_exclusive & ~is_own)
 
@@ -78,10 +77,9 @@ def list_unowned_queues(directory: VisibleTeams, search: str = "") -> list[Unown
     rows, wanted = directory.rows, search.casefold()
     names, vhosts, owners = rows.get_text_column("name"), rows.get_text_column("vhost"), get_owner_column(rows)
     unowned = find_indexes_of_unowned_queues(rows)
-    is_match = names.build_mask_of_matching_rows(
-        lambda name: wanted in name.casefold()
-    ) | vhosts.build_mask_of_matching_rows(lambda name: wanted in name.casefold())
-    unowned = unowned[is_match[unowned]]
+    name_matches = names.build_mask_of_matching_rows(lambda name: wanted in name.casefold())
+    vhost_matches = vhosts.build_mask_of_matching_rows(lambda name: wanted in name.casefold())
+    unowned = unowned[(name_matches | vhost_matches)[unowned]]
     numbers = np.unique(rows.part[unowned]).tolist()
     brokers = Broker.objects.in_bulk([rows.parts[number].broker_id for number in numbers])
     readings = CONSUMERS.fetch_latest_results(

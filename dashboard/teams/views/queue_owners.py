@@ -70,11 +70,9 @@ def _assign_selected_queues_to_teams(request: HttpRequest, directory: VisibleTea
     groups: dict[tuple[int, str, Team], list[str]] = defaultdict(list)
     for value in selected:
         fields = {name: values[0] for name, values in parse_qs(value).items()}
-        broker_id, vhost, name = (
-            parse_whole_number(fields.get("broker")) or 0,
-            fields.get("vhost", ""),
-            fields.get("name", ""),
-        )
+        broker_id = parse_whole_number(fields.get("broker")) or 0
+        vhost = fields.get("vhost", "")
+        name = fields.get("name", "")
         team = teams.get(parse_whole_number(request.POST.get("team") or fields.get("suggested")) or 0)
         if team is not None and (broker_id, vhost, name) in unowned:
             groups[broker_id, vhost, team].append(name)

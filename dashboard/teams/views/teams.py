@@ -47,10 +47,8 @@ def team_page(request: HttpRequest, team_id: int) -> HttpResponse:
     """Show a team's queues, members and channels."""
     directory = VisibleTeams(get_request_rights(request))
     team = directory.get_or_404(team_id)
-    patterns, assigned = (
-        queries.build_queue_pattern_rows(directory, team),
-        queries.list_assigned_queues(directory, team),
-    )
+    patterns = queries.build_queue_pattern_rows(directory, team)
+    assigned = queries.list_assigned_queues(directory, team)
     context = {
         "team": team,
         "queues": directory.queue_counts[team.name],

@@ -120,8 +120,7 @@ def _skip_duplicates(conversions: Sequence[Conversion]) -> Iterator[Conversion]:
     for item in conversions:
         first = first_by_rules.setdefault(repr(item.rules), item)
         if item.rules and first is not item:
-            yield replace(
-                item, rules=(), differences=(), reason=f"The result duplicates the rule at line {first.line}."
-            )
+            reason = f"The result duplicates the rule at line {first.line}."
+            yield replace(item, rules=(), differences=(), reason=reason)
         else:
             yield item

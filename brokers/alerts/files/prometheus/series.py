@@ -293,11 +293,9 @@ def _read_running_nodes(node: ast.Expr) -> Series | None:
 def _list_grouping_labels(node: ast.AggregateExpr, kind: Kind) -> set[str]:
     labels = set(map(normalize_label, node.modifier.labels)) if node.modifier else set()
     if node.modifier and node.modifier.type == ast.AggModifierType.Without:
-        return {
-            "job",
-            *(() if labels & NODE_LABELS else ("instance",)),
-            *(SCOPE_LABELS[kind].keys() & DATA_LABELS),
-        } - labels
+        instance = () if labels & NODE_LABELS else ("instance",)
+        object_labels = SCOPE_LABELS[kind].keys() & DATA_LABELS
+        return {"job", *instance, *object_labels} - labels
     return labels
 
 
