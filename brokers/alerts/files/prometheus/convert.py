@@ -1,7 +1,7 @@
 """Converts Prometheus rules to Warren rules. Each rule gets a list of differences, or a reason why it was left out."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pydantic import ValidationError
@@ -20,18 +20,31 @@ from brokers.alerts.files.prometheus.promql import UNRENDERED_REASON, NotConvert
 from brokers.alerts.files.prometheus.result import Conversion
 from brokers.alerts.files.prometheus.scope import convert_scope
 from brokers.alerts.files.prometheus.sources import SourceRule
-from brokers.alerts.files.prometheus.timing import Timing, apply_range
 from brokers.alerts.files.rules_file import MOST_RULES, RulesFileError, get_field_errors
 from brokers.alerts.models import OnMissing
 from brokers.alerts.rules.compiled_rule import STALENESS
-from brokers.alerts.rules.document import STATE_MEASURE, RuleDocument
+from brokers.alerts.rules.document import LONGEST_WINDOW_MS, STATE_MEASURE, RuleDocument
 from brokers.alerts.values.broker_outages import STEP_MS
 from brokers.core import clock
-from brokers.core.units.durations import parse_duration_seconds
+from brokers.core.units.durations import format_rule_duration, parse_duration_seconds
+from brokers.metrics.derived_metrics import NOW_SPAN_S
 
 _TIME_LIMIT_S: Final = 20
 _MOST_VARIANTS: Final = 20
 _OUTAGE_NOTE: Final = "An outage means that the cluster doesn't respond to Warren, whatever Prometheus sees."
+_AVERAGES: Final = {"rate", "increase", "avg_over_time", "deriv"}
+# Warren's current rate already covers this time.
+_SHORTEST_WINDOW_S: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """A rule's `for`, `resolve_after` and `window`. `note` says how its timing differs from the original."""
+
+    for_s: float
+    resolve_after_s: float
+    window_s: float = 0
+    note: str = ""
 
 
 def convert_rules(sources: Sequence[SourceRule], broker: str = "") -> list[Conversion]:
@@ -61,7 +74,7 @@ def _convert_rule(source: SourceRule, broker: str) -> tuple[list[RuleDocument], 
     timing = Timing(_read_duration(source, "for"), _read_duration(source, "keep_firing_for"))
     variants, differences = [], []
     for threshold in read_thresholds(parse_expression(source.expr)):
-        condition, condition_notes = _convert_condition(threshold, apply_range(threshold, timing))
+        condition, condition_notes = _convert_condition(threshold, _apply_range(threshold, timing))
         scopes, scope_notes = convert_scope(threshold, broker)
         variants += [fields for scope in scopes if (fields := condition | scope) not in variants]
         differences += [*scope_notes, *threshold.series.notes, *condition_notes]
@@ -93,6 +106,37 @@ def _read_duration(source: SourceRule, name: str) -> float:
         return parse_duration_seconds(text or 0)
     except ValueError as error:
         raise NotConvertibleError(f"{name}: {error}") from None
+
+
+def _apply_range(threshold: Threshold, timing: Timing) -> Timing:
+    """Return the timing that has the effect of the expression's range. Raises NotConvertibleError."""
+    function, range_s = threshold.series.function, threshold.series.window_s
+    length = format_rule_duration(round(range_s * 1000))
+    if function in _AVERAGES:
+        if range_s * 1000 > LONGEST_WINDOW_MS:
+            raise NotConvertibleError(f"Warren averages over at most 1 day, not {length}.")
+        if function != "deriv":
+            return replace(timing, window_s=range_s if range_s >= _SHORTEST_WINDOW_S else 0)
+        if range_s <= NOW_SPAN_S:
+            return replace(timing, note="" if range_s == NOW_SPAN_S else f"Warren's growth covers 1m, not {length}.")
+        return replace(timing, window_s=range_s, note="Warren smooths growth, so it can react up to a minute later.")
+    if function == ("min_over_time" if threshold.is_above else "max_over_time"):
+        # Every sample in the range must cross the threshold.
+        return replace(timing, for_s=timing.for_s + range_s)
+    if function in {"min_over_time", "max_over_time"}:
+        return _apply_any_sample(timing, range_s, length)
+    if function == "predict_linear" and length != "1h":
+        return replace(timing, note=f"Warren's forecast uses the last hour, not {length}.")
+    return timing
+
+
+def _apply_any_sample(timing: Timing, range_s: float, length: str) -> Timing:
+    """One sample that crosses the threshold keeps the original true for the whole range."""
+    timing = replace(timing, resolve_after_s=timing.resolve_after_s + range_s)
+    if timing.for_s > range_s:
+        return replace(timing, note=f"One spike every {length} fires the original. In Warren, the condition must last.")
+    note = "One spike fires the original after `for`. Warren fires at once." if timing.for_s else ""
+    return replace(timing, for_s=0, note=note)
 
 
 def _convert_condition(threshold: Threshold, timing: Timing) -> tuple[dict[str, Any], list[str]]:
