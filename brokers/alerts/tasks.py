@@ -12,7 +12,6 @@ KEEPS_PENDING_MS = 2 * DAY_MS
 
 
 def evaluate_outage_rules(broker_id: int) -> int:
-    """Evaluate the outage alert rules for a broker that is not responding to polls."""
     return evaluate_rules(broker_id, silent=True)
 
 

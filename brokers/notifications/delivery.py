@@ -77,7 +77,6 @@ class DeliveryThreads:
             return len(begun)
 
     def join(self, seconds: float | None = None) -> None:
-        """Wait for running deliveries to finish."""
         for thread in list(self._threads.values()):
             thread.join(seconds)
 
@@ -98,7 +97,6 @@ courier = DeliveryThreads()
 
 
 def deliver() -> int:
-    """Start delivering the notifications that are due."""
     return courier.start_due_deliveries()
 
 
@@ -108,9 +106,7 @@ def _wait_for_deliveries(**_: object) -> None:
 
 
 def get_due_notifications(rejected: Collection[int] = ()) -> QuerySet[Notification]:
-    """Return the notifications that are ready to send, those with the fewest failed attempts first.
-
-    This order keeps a failing notification from blocking the others.
+    """Return the notifications that are ready, fewest failed attempts first so that a failing one blocks no others.
 
     A notification is not ready while an earlier one for the same channel and group is pending. This ensures that
     "resolved" never arrives before "firing". The exceptions are the IDs in `rejected`, which the receiver has just
@@ -247,10 +243,7 @@ def _send_message(channel: Channel, message: Message, key: str) -> DeliveryResul
 
 
 def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple[Message, bool]:
-    """Remove outdated alerts from a notification before it is retried.
-
-    Return the updated message and whether it still needs to be sent.
-    """
+    """Return a retry's message without its outdated alerts, and whether it still needs to be sent."""
     rows = Recipient.objects.filter(channel=notification.channel_id, closed_ms=None).exclude(
         alert__state=AlertPhase.ENDED
     )

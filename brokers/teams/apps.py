@@ -9,8 +9,6 @@ from brokers.metrics.series.signals import definitions_fetched
 
 
 class TeamsConfig(AppConfig):
-    """The Django app that stores who owns each queue."""
-
     name = "brokers.teams"
     label = "teams"
 

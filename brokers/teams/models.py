@@ -15,10 +15,7 @@ URL_LENGTH = 2000
 
 
 class Versioned(models.Model):
-    """A model whose `version` changes on every save.
-
-    Other processes use the version to detect changes with a single query.
-    """
+    """A model whose `version` changes on every save, so that other processes detect changes with a single query."""
 
     version = models.PositiveIntegerField(default=0)
     changed_ms = models.BigIntegerField(default=0)
@@ -28,7 +25,6 @@ class Versioned(models.Model):
         abstract = True
 
     def save(self, *args: Any, **kwargs: Any) -> None:
-        """Save the row with a new version."""
         self.version, self.changed_ms = secrets.randbits(31), clock.now_ms()
         if kwargs.get("update_fields"):
             kwargs["update_fields"] = {*kwargs["update_fields"], "version", "changed_ms"}
@@ -55,8 +51,6 @@ class Team(Versioned):
 
 
 class Membership(models.Model):
-    """A user's membership in a team."""
-
     team = models.ForeignKey(Team, on_delete=models.CASCADE, related_name="memberships")
     user = models.ForeignKey(settings.AUTH_USER_MODEL, on_delete=models.CASCADE, related_name="team_memberships")
 
@@ -67,10 +61,7 @@ class Membership(models.Model):
 
 
 class QueueProfile(Versioned):
-    """A queue's team, description, runbook and work pattern.
-
-    The profile is stored by queue name, so it survives when the queue is recreated.
-    """
+    """A queue's team, description, runbook and work pattern. Stored by name, so a recreated queue keeps them."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="queue_profiles")
     vhost = models.CharField(max_length=NAME_LENGTH)

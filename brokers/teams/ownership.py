@@ -27,11 +27,7 @@ class OwnedBy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Ownership:
-    """A queue's owning team, runbook and description.
-
-    If the queue has no runbook of its own, `runbook` is the team's runbook. Don't modify `team`, because the instance
-    is cached and shared.
-    """
+    """`runbook` is the queue's own, or else the team's. Don't modify `team`, which is cached and shared."""
 
     team: Team | None = None
     owned_by: OwnedBy | None = None
@@ -52,10 +48,7 @@ class _OwnershipData:
 
 
 class Owners:
-    """Looks up which team owns a queue, using data that was loaded in advance.
-
-    It doesn't check permissions, so the caller must check that the user may see the queue.
-    """
+    """Looks up owners in preloaded data. The caller must check that the user may see the queue."""
 
     def __init__(self, stored: _OwnershipData) -> None:
         self._stored = stored
@@ -73,10 +66,7 @@ class Owners:
         return self._stored.version
 
     def get_queue_ownership(self, broker: Broker, vhost: str, name: str) -> Ownership:
-        """Return a queue's owner, runbook and description.
-
-        To find the owner of a dead-lettered message, pass the queue in which the message failed.
-        """
+        """For a dead-lettered message, pass the queue in which the message failed."""
         team, owned_by = self._find_owning_team(broker, vhost, name)
         profile = self._stored.profiles.get((broker.pk, vhost, name))
         if profile is None:
@@ -89,7 +79,6 @@ class Owners:
         return source if source.team or source.runbook else self.get_queue_ownership(broker, vhost, queue)
 
     def get_team(self, broker: Broker, vhost: str, name: str) -> Team | None:
-        """Return the team that owns a queue."""
         return self._find_owning_team(broker, vhost, name)[0]
 
     def get_team_with_access(self, broker: Broker, vhost: str, name: str) -> Team | None:
@@ -104,24 +93,17 @@ class Owners:
         return self.get_team(broker, vhost, name)
 
     def get_team_ignoring_manual_assignment(self, broker: Broker, vhost: str, name: str) -> Team | None:
-        """Return the team that would own a queue if it had not been assigned manually."""
         profiles = {key: one for key, one in self._stored.profiles.items() if key != (broker.pk, vhost, name)}
         return Owners(replace(self._stored, profiles=profiles)).get_team(broker, vhost, name)
 
     def get_vhost_ownership(self, broker: Broker, vhost: str) -> Ownership:
-        """Return the ownership of a vhost, which also applies to the vhost's exchanges.
-
-        A team owns a vhost if one of the team's patterns matches every queue name in that vhost.
-        """
+        """A team owns a vhost and its exchanges if one of its patterns matches every queue name in that vhost."""
         pattern = self._get_matcher(broker).match_vhost(vhost)
         team = self.teams[pattern.team_id] if pattern else None
         return Ownership(team, OwnedBy.PATTERN, team.runbook) if team else NO_OWNER
 
     def get_object_ownership(self, broker: Broker, kind: str, vhost: str, name: str) -> Ownership:
-        """Return the owner of the queue, exchange or vhost that an alert is about.
-
-        Nodes and brokers have no owner.
-        """
+        """Return the owner of a queue, exchange or vhost. Nodes and brokers have no owner."""
         if kind == Kind.QUEUE:
             return self.get_queue_ownership(broker, vhost, name)
         if kind in {Kind.EXCHANGE, Kind.VHOST}:
@@ -180,10 +162,7 @@ def _is_named_after(name: str, source: str) -> bool:
 
 @cache_per_object
 def _list_dead_letter_source_queues(encoded: bytes) -> tuple[str, ...]:
-    """Return the names of the queues that dead-letter into a queue, given its details as JSON.
-
-    Return an empty tuple if the details list only some of those queues.
-    """
+    """Return the source queues in a queue's JSON details, or none if the details list only some of them."""
     detail = decode_queue_detail(encoded)
     return detail.dead_letters_of if detail.dead_letter_sources <= len(detail.dead_letters_of) else ()
 

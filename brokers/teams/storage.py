@@ -13,10 +13,7 @@ from brokers.teams.models import QueueProfile, Team
 
 
 def validate_teams(documents: Sequence[TeamDocument], others: Sequence[Team]) -> dict[str, dict[str, str]]:
-    """Validate team definitions, and return the error messages keyed by team name and then by field.
-
-    The teams must not conflict with each other or with the existing teams in `others`.
-    """
+    """Return errors by team name and field. The teams must not conflict with each other or with `others`."""
     channels = set(Channel.objects.values_list("name", flat=True))
     usernames = set(get_user_model().objects.values_list("username", flat=True))
     names = {team.name.casefold(): team.name for team in others}
@@ -55,7 +52,6 @@ def _describe_unknown_names(noun: str, names: Iterable[str], existing: set[str])
 
 @transaction.atomic
 def save_team(document: TeamDocument, team: Team | None, changed_by: str) -> Team:
-    """Create or update a team."""
     team = team or Team()
     team.name, team.runbook, team.changed_by = document.name, document.runbook, changed_by[:150]
     set_team_patterns(team, document.queues)
@@ -88,7 +84,6 @@ def update_queue_profile(broker: Broker, vhost: str, name: str, changes: Mapping
 
 @transaction.atomic
 def update_teams_for_renamed_channel(old: str, new: str) -> None:
-    """Update the teams that use a renamed channel."""
     for team in Team.objects.select_for_update():
         if old != new and old in (*team.notify, *team.escalate_to):
             team.notify = [new if name == old else name for name in team.notify]

@@ -24,26 +24,21 @@ class MatchReason(StrEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class QueueConsumer:
-    """A service that consumes from a queue, identified by its connection name and RabbitMQ user.
-
-    Any instance-specific suffix is removed from the connection name, so all instances of a service compare equal.
-    """
+    """A service that consumes from a queue. `client` has no replica suffix, so all its instances compare equal."""
 
     client: str
     user: str
 
     @classmethod
     def from_connection(cls, connection_name: str, user: str) -> QueueConsumer:
-        """Return the service that a connection belongs to."""
         return cls(_REPLICA_SUFFIX.sub("", connection_name), user)
 
 
 @dataclass(frozen=True, slots=True)
 class Suggestion:
-    """A suggestion that a team owns a queue.
+    """A suggested owner. `consumer` is the connection name or RabbitMQ user that links the queue to the team.
 
-    - `consumer`: the connection name or RabbitMQ user that links the queue to the team.
-    - `example`: a queue with the same consumer that the team already owns, if any.
+    `example` is a queue with the same consumer that the team already owns, if any.
     """
 
     team: Team
@@ -53,10 +48,7 @@ class Suggestion:
 
 
 class OwnerSuggester:
-    """Suggests which team owns a queue, based on the queue's consumers.
-
-    A consumer that matches several teams is ignored.
-    """
+    """Suggests a queue's owner based on its consumers. A consumer that matches several teams is ignored."""
 
     def __init__(
         self,

@@ -21,7 +21,6 @@ def read_teams(data: bytes) -> list[TeamDocument]:
 
 
 def dump_teams() -> str:
-    """Serialize all teams as YAML."""
     return dump_documents(list(_load_teams_as_dicts().values()))
 
 
@@ -45,7 +44,6 @@ def validate_team_import(documents: Sequence[TeamDocument], *, prune: bool) -> l
 
 
 def preview_team_import(documents: Sequence[TeamDocument]) -> FileDifference[TeamDocument]:
-    """Return the changes that importing these teams would make."""
     stored = _load_teams_as_dicts()
     for document in documents:
         if document.members is None and document.name in stored:

@@ -38,10 +38,7 @@ def add_team(actor: Actor, document: TeamDocument) -> Team:
 
 
 def update_team(actor: Actor, team: Team, edit: Callable[[TeamDocument], TeamDocument]) -> Team:
-    """Update a team by calling the function `edit` on its settings and saving the result.
-
-    The team is locked and reloaded first, so that concurrent changes are not lost.
-    """
+    """Save what `edit` returns. The team is locked and reloaded first, so that concurrent changes are not lost."""
     with act(actor, "team.change", needs=Role.ADMINISTRATOR, subject=team.name) as done, transaction.atomic():
         current = Team.objects.select_for_update().filter(pk=team.pk).first()
         if current is None:
@@ -108,7 +105,6 @@ def edit_queue_profile(actor: Actor, broker: Broker, vhost: str, name: str, *, t
 
 
 def assign_queues(actor: Actor, broker: Broker, vhost: str, names: Sequence[str], team: Team) -> None:
-    """Make a team the owner of the named queues in a vhost."""
     subject = names[0] if len(names) == 1 else f"{len(names)} queues"
     intent = {"owner": team.name, "queues": names[:_LOGGED_QUEUES]}
     with (

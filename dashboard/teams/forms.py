@@ -24,10 +24,7 @@ _URL: dict[str, Any] = {"example": "https://wiki.example.org/runbook", "attrs": 
 
 
 class TeamForm(Form):
-    """The form for a team's name, runbook and notification channels.
-
-    After validation, `document` holds these settings. The team's queue patterns and members are edited in other forms.
-    """
+    """A team's name, runbook and channels, which are in `document` after validation."""
 
     name = fields.Text("Name", attrs={"maxlength": 100, **fields.PROSE})
     runbook = fields.Text("Runbook URL", **_URL)
@@ -53,10 +50,7 @@ class TeamForm(Form):
 
 
 class PatternForm(SelectionForm):
-    """The form that assigns a selection of queues to a team.
-
-    After validation, the result is in the `pattern` attribute.
-    """
+    """Assigns a selection of queues to a team. After validation, the result is in `pattern`."""
 
     vhost = fields.Name("Vhost", example="All vhosts")
     broker = fields.Name("Broker", example="All brokers")
@@ -73,8 +67,6 @@ class PatternForm(SelectionForm):
 
 
 class MemberForm(Form):
-    """The form for adding a member to a team."""
-
     def __init__(self, data: QueryDict | None, team: Team) -> None:
         super().__init__(data)
         users = User.objects.filter(is_active=True).exclude(teams=team).order_by("username")
@@ -86,8 +78,6 @@ class MemberForm(Form):
 
 
 class QueueProfileForm(Form):
-    """The form for a queue's assigned team, description and runbook."""
-
     description = fields.Text("Description", max_length=500, attrs=fields.PROSE)
     runbook = fields.Text("Runbook URL", "Leave blank to use the team’s runbook.", max_length=URL_LENGTH, **_URL)
 
@@ -110,7 +100,6 @@ class QueueProfileForm(Form):
         return self.teams.get(self.cleaned_data["team"])
 
     def clean_runbook(self) -> str:
-        """Reject URLs that are not safe to link to."""
         try:
             return validate_runbook_url(self.cleaned_data["runbook"])
         except ValueError as error:

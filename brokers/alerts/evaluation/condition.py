@@ -22,11 +22,7 @@ LONGEST_PEAK_WINDOW_MS = 300_000
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """The condition that triggers an alert rule, and how long it must hold before the alert fires.
-
-    A value must be greater than `above`, less than `below`, or one of `states`. Exactly one of these three fields is
-    set.
-    """
+    """A rule's condition, and how long it must hold. Exactly one of `above`, `below` and `states` is set."""
 
     above: float | None = None
     below: float | None = None
@@ -63,7 +59,6 @@ class Condition:
         return self.on_missing in {OnMissing.RESOLVE, OnMissing.FIRE}
 
     def is_met(self, values: Values) -> Flags:
-        """Return a mask of the values that meet the condition."""
         with np.errstate(invalid="ignore"):
             if self.above is not None:
                 return values > self.above
@@ -79,11 +74,7 @@ class Condition:
         return possible
 
     def is_back_to_normal(self, values: Values) -> Flags:
-        """Return a mask of the values that are back to normal.
-
-        If the rule has a separate recovery threshold (`clear`), a value is normal only once it has returned to that
-        level. NaN never counts as normal.
-        """
+        """With a recovery threshold (`clear`), a value is normal only once it is back at that level. NaN never is."""
         with np.errstate(invalid="ignore"):
             if self.clear is not None and self.above is not None:
                 return values <= self.clear
@@ -92,10 +83,7 @@ class Condition:
         return ~self.is_met(values) & ~np.isnan(values)
 
     def pick_worse_values(self, first: Values, second: Values) -> Values:
-        """Return the worse of each pair of values: the lower for a "below" rule, otherwise the higher.
-
-        NaN values are ignored.
-        """
+        """Return the lower of each pair for a "below" rule, otherwise the higher. NaN is ignored."""
         return np.fmin(first, second) if self.below is not None else np.fmax(first, second)
 
     @property

@@ -66,11 +66,8 @@ class _RuleResult:
 def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, silent: bool = False) -> int:
     """Evaluate the alert rules on a broker's new data, and return the number of alert state changes.
 
-    If the broker is not responding, pass `silent=True` to evaluate only the rules that detect outages.
-
-    A rule that raises or hangs keeps its alerts as they are, and doesn't affect the other rules.
-
-    Concurrent calls are safe, because only one of them saves its result.
+    With `silent`, for a broker that is not responding, only the rules that detect outages are evaluated. A rule that
+    raises or hangs keeps its alerts, and doesn't affect the others. Of concurrent calls, only one saves its result.
     """
     began = time.perf_counter()
     enabled = load_enabled_rules()
@@ -216,10 +213,7 @@ def evaluate_samples(
 
 
 def _load_evaluation_progress(broker: Broker, newest_ms: int) -> Watch:
-    """Return how far rule evaluation has progressed for a broker.
-
-    If the system clock was set back, the progress is reset to the time of the newest poll.
-    """
+    """If the system clock was set back, the progress is reset to the time of the newest poll."""
     watch, _ = Watch.objects.get_or_create(broker=broker)
     if 0 < newest_ms < watch.at_ms - AHEAD_MS:
         watch.at_ms = newest_ms - 1
@@ -227,7 +221,6 @@ def _load_evaluation_progress(broker: Broker, newest_ms: int) -> Watch:
 
 
 def _get_last_time_broker_was_unresponsive(broker_id: int) -> int:
-    """Return the latest time at which the broker is known to have been unresponsive."""
     asked_ms = PollState.objects.filter(broker_id=broker_id).values_list("last_tick_ms", flat=True).first()
     looked_ms = clock.now_ms() - SILENCE_GRACE_MS
     return looked_ms if asked_ms is None else min(looked_ms, asked_ms)

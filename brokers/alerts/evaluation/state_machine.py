@@ -30,8 +30,6 @@ _NONE: Slots = np.empty(0, np.uint32)
 
 
 class Stage(IntEnum):
-    """An object's alert state for one rule."""
-
     INACTIVE = 0
     PENDING = 1
     FIRING = 2
@@ -103,7 +101,6 @@ class AlertTransitions:
 
 
 def create_empty_state() -> ActiveAlerts:
-    """Return an evaluation state with no pending or firing alerts."""
     times, codes, values = np.empty(0, np.int64), np.empty(0, np.int8), np.empty(0)
     return ActiveAlerts(0, np.empty(0, np.uint32), codes, times, times, values, values, codes)
 
@@ -193,10 +190,7 @@ def _is_among(slots: Slots, others: Slots) -> Flags:
 
 
 def look_up_values_by_id[T: np.generic](chosen: Slots, slots: Slots, values: NDArray[T], missing: object) -> NDArray[T]:
-    """Return the value for each object ID in `chosen`, or `missing` if the ID is not found.
-
-    `slots` and `values` are parallel arrays of IDs and their values. Both `chosen` and `slots` must be sorted.
-    """
+    """Return the value of each ID in `chosen`, or `missing`. `chosen` and `slots`, the values' IDs, must be sorted."""
     picked = np.full(len(chosen), missing, dtype=values.dtype)
     if len(slots):
         place = np.minimum(np.searchsorted(slots, chosen), len(slots) - 1)

@@ -25,7 +25,6 @@ def find_missing_channels(documents: Sequence[RuleDocument]) -> list[str]:
 
 
 def preview_rule_import(documents: Sequence[RuleDocument]) -> Difference:
-    """Return the changes that importing these rules would make."""
     names = {document.name for document in documents}
     # Operators' rules are not expected in the file, so pruning must not delete them.
     rules = (rule for rule in Rule.objects.order_by("name") if not rule.self_service or rule.name in names)
@@ -46,10 +45,7 @@ def _warn_about_channels(documents: Sequence[RuleDocument]) -> list[str]:
 
 @transaction.atomic
 def import_rules(documents: Sequence[RuleDocument], by_whom: str, *, prune: bool = False) -> Difference:
-    """Add and update rules from a file, and return the changes.
-
-    With `prune`, also delete the rules that are not in the file.
-    """
+    """Add and update rules from a file, and return the changes. With `prune`, delete the rules that it lacks."""
     diff = preview_rule_import(documents)
     stored = {rule.name: rule for rule in Rule.objects.all()}
     for document in (*diff.added, *(document for document, _ in diff.changed)):

@@ -67,10 +67,7 @@ class _Loader(QuantityLoader):
 
 
 def _reject_duplicate_keys(node: yaml.MappingNode) -> None:
-    """Reject duplicate keys in a YAML mapping.
-
-    Otherwise, a forgotten `-` would silently merge two rules into one.
-    """
+    """A forgotten `-` would otherwise silently merge two rules into one."""
     seen = set()
     for key, _ in node.value:
         if isinstance(key, yaml.ScalarNode):
@@ -86,10 +83,7 @@ def read_rules(data: bytes) -> list[RuleDocument]:
 
 
 def read_documents[D: Document](data: bytes, schema: type[D], noun: str, *, example: str) -> list[D]:
-    """Parse and validate the entries of a YAML file.
-
-    `noun` is what error messages call an entry, such as "rule". `example` is a sample entry name for those messages.
-    """
+    """Parse and validate a YAML file's entries. Error messages call an entry `noun`, and name one `example`."""
     text = decode_file(data)
     with report_yaml_errors(text):
         node = _Loader(text, noun).get_single_node()
@@ -216,16 +210,12 @@ def dump_rules(rules: Iterable[Rule]) -> str:
 
 
 def dump_documents(documents: list[dict[str, Any]]) -> str:
-    """Serialize entries as YAML."""
     return yaml.safe_dump(documents, sort_keys=False, allow_unicode=True, width=110) if documents else "[]\n"
 
 
 @dataclass(frozen=True, slots=True)
 class FileDifference[D: Document]:
-    """The changes that importing a YAML file of rules or teams would make.
-
-    Each item in `changed` has the form `(entry, {field: (old, new)})`.
-    """
+    """What importing a file would change. Each item in `changed` has the form `(entry, {field: (old, new)})`."""
 
     added: tuple[D, ...]
     changed: tuple[tuple[D, dict[str, tuple[object, object]]], ...]
@@ -237,7 +227,6 @@ class FileDifference[D: Document]:
 
     @property
     def change_count(self) -> int:
-        """The number of entries that would be added or changed."""
         return len(self.added) + len(self.changed)
 
 
@@ -245,7 +234,6 @@ Difference = FileDifference[RuleDocument]
 
 
 def diff_rules(documents: Iterable[RuleDocument], stored: Iterable[Rule]) -> Difference:
-    """Compare a file's rules with the stored rules, matching them by name."""
     return compare_documents(
         documents, {rule.name: dump_rule_document(rule_to_document(rule)) for rule in stored}, dump_rule_document
     )

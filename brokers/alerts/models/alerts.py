@@ -16,8 +16,6 @@ from brokers.registry.selection import NAME_LENGTH
 
 
 class AlertPhase(models.TextChoices):
-    """The state of an alert."""
-
     PENDING = "pending", "Pending"  # the condition holds, but not yet for long enough
     FIRING = "firing", "Firing"
     RECOVERING = "recovering", "Recovering"  # the condition has cleared, but not yet for long enough
@@ -28,10 +26,7 @@ OPEN = (AlertPhase.PENDING, AlertPhase.FIRING, AlertPhase.RECOVERING)
 
 
 class Alert(models.Model):
-    """A period in which one object, such as a queue, met an alert rule's condition.
-
-    An alert starts as pending, and only fires if the condition lasts long enough.
-    """
+    """A period in which one object met a rule's condition. It is pending until that has lasted long enough to fire."""
 
     rule = models.ForeignKey(Rule, on_delete=models.CASCADE, related_name="alerts")
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="alerts")

@@ -57,17 +57,13 @@ class Channel(models.Model):
 
 
 class Notification(models.Model):
-    """A message to be sent through one channel, covering one group of alerts or problems.
+    """A message for one channel, about one group of alerts or problems. A worker leases the row before sending it.
 
-    The notification is saved in the same transaction as its `Recipient` rows, so it can't be lost. A
-    worker takes a lease on the row before sending it.
-
-    `key` is an idempotency key, which lets receivers detect duplicates after a retry.
+    It is saved in the same transaction as its `Recipient` rows, so it can't be lost. `key` is an idempotency key, which
+    lets receivers detect duplicates after a retry.
     """
 
     class Kind(models.TextChoices):
-        """The type of notification."""
-
         FIRING = "firing"
         RESOLVED = "resolved"
         TEST = "test"
@@ -75,8 +71,6 @@ class Notification(models.Model):
         REPORT = "report"
 
     class Outcome(models.TextChoices):
-        """The delivery status."""
-
         DUE = "due"
         SENT = "sent"
         GIVEN_UP = "given_up"
@@ -128,10 +122,7 @@ class Hold(models.TextChoices):
 
 
 class Recipient(models.Model):
-    """Records that a channel should know about a problem, and whether it was notified.
-
-    The evidence is `alert`, or, if that is null, what Warren detected without a rule.
-    """
+    """Records that a channel should know about an `alert` or a detected problem, and whether it was notified."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="recipients")
     channel = models.ForeignKey(Channel, on_delete=models.CASCADE, related_name="recipients")

@@ -31,7 +31,6 @@ class CompiledRule:
 
 
 def is_alertable_metric(kind: Kind, name: str) -> bool:
-    """Return whether rules can use the named metric for this kind of object."""
     return (
         get_metric_definition(kind, name) is not None
         or (kind, name) in PROBLEMS

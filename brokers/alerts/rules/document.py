@@ -78,10 +78,7 @@ _RATIO_METRICS = {
 
 
 def get_metric_unit(kind: Kind, name: str) -> str:
-    """Return a metric's unit.
-
-    A metric without a definition, such as the age of a broker's data, is assumed to be in seconds.
-    """
+    """A metric without a definition, such as the age of a broker's data, is in seconds."""
     if (kind, name) in PROBLEMS:
         return "flag"
     spec = get_metric_definition(kind, name)
@@ -302,7 +299,6 @@ class RuleDocument(BaseModel):
         return ""
 
     def _is_threshold_valid_for_boolean_metric(self) -> bool:
-        """Return whether the threshold lies between 0 and 1, so that it works for a true/false metric."""
         if self.above is not None:
             return 0 <= self.above < 1
         return self.below is not None and 0 < self.below <= 1
@@ -383,10 +379,7 @@ def document_to_rule(document: RuleDocument, rule: Rule | None = None) -> Rule:
 
 
 def rule_to_document(rule: Rule) -> RuleDocument:
-    """Convert a stored rule to a RuleDocument.
-
-    Validation is skipped, because the rule may refer to a metric that no longer exists.
-    """
+    """Validation is skipped, because the rule may refer to a metric that no longer exists."""
     fields = {name: getattr(rule, _NAMES.get(name, name)) for name in _COPIED}
     for name, convert in (("kind", Kind), ("severity", Severity), ("is_", _sort_states), ("on_missing", OnMissing)):
         fields[name] = convert(fields[name])

@@ -26,13 +26,9 @@ FOREVER_MS = 2**63 - 1
 
 @dataclass(frozen=True, slots=True)
 class RuleScope:
-    """The filters that select which objects an alert rule applies to.
+    """Selects a rule's objects. `broker` and `vhost` are glob patterns that match everything if empty.
 
-    `broker` and `vhost` are glob patterns that match everything if empty. Three flags narrow the selection further:
-
-    - `dead_letters`: match only dead-letter queues.
-    - `consumed`: skip dead-letter queues.
-    - `backlogs`: skip streams.
+    `dead_letters` matches only dead-letter queues, `consumed` skips those, and `backlogs` skips streams.
     """
 
     kind: Kind
@@ -48,12 +44,10 @@ class RuleScope:
 
 
 def build_scope(rule: Rule) -> RuleScope:
-    """Return the filters that select which objects a stored rule applies to.
+    """Return a rule's scope.
 
-    If the rule has no name pattern, some queues are skipped by default:
-
-    - Consumer lag rules skip dead-letter queues, because messages are expected to wait there.
-    - Queue depth rules skip streams, because streams keep messages after they are consumed.
+    Without a name pattern, consumer lag rules skip dead-letter queues, where messages are expected to wait. Queue depth
+    rules then skip streams, which keep messages after they are consumed.
     """
     names = rule.selection
     backlogs = rule.kind == Kind.QUEUE and rule.measure in {"ready", "total"} and not names.include
@@ -62,10 +56,7 @@ def build_scope(rule: Rule) -> RuleScope:
 
 
 def find_matching_object_ids(scope: RuleScope, directory: ObjectIndex, *, existing: bool = True) -> Slots:
-    """Return the sorted IDs of the objects that a rule applies to.
-
-    Pass `existing=False` to include deleted objects.
-    """
+    """Return the sorted IDs of the objects in a scope. `existing=False` includes deleted objects."""
     if scope.kind is Kind.BROKER:
         return _THE_BROKER
     test = build_scope_matcher(scope)
@@ -75,7 +66,6 @@ def find_matching_object_ids(scope: RuleScope, directory: ObjectIndex, *, existi
 
 
 def build_scope_matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
-    """Return a predicate that checks whether an object is in scope."""
     # For a vhost, the vhost pattern is matched against its name.
     vhosts = re.compile(translate(scope.vhost)).match if scope.vhost else None
     matches_name = scope.names.build_name_matcher()
@@ -109,7 +99,6 @@ class RemovedObjects:
         return cls(slots.astype(np.uint32), since_ms, until_ms)
 
     def get_ids_deleted_as_of(self, moment_ms: int) -> Slots:
-        """Return the IDs of the objects that didn't exist at the given time."""
         return self.slots[(self.since_ms <= moment_ms) & (moment_ms < self.until_ms)]
 
     def select_objects(self, slots: Slots) -> RemovedObjects:
@@ -130,7 +119,6 @@ def add_out_of_scope_objects(gone: RemovedObjects, active: Slots, watched: Slots
 
 
 def find_removed_objects(kind: Kind, directory: ObjectIndex) -> RemovedObjects:
-    """Return the deleted objects of one kind."""
     objects = directory.by_slot.get(kind, {}).values()
     periods = sorted((entry.slot, entry.gone_ms, FOREVER_MS) for entry in objects if entry.gone_ms is not None)
     return RemovedObjects.from_periods(periods)
@@ -138,10 +126,7 @@ def find_removed_objects(kind: Kind, directory: ObjectIndex) -> RemovedObjects:
 
 @dataclass(slots=True)
 class RuleMatchCache:
-    """Caches which of a broker's objects each alert rule applies to.
-
-    An object is only rechecked against the rules when it changes.
-    """
+    """Caches which of a broker's objects each rule applies to. An object is rechecked only when it changes."""
 
     directory: ObjectIndex | None = None
     revision: int = -1
@@ -151,14 +136,12 @@ class RuleMatchCache:
     down: Slots | None = None
 
     def get_matching_object_ids(self, scope: RuleScope, directory: ObjectIndex) -> Slots:
-        """Return the IDs of the objects that a rule applies to. The result is cached."""
         self._refresh(directory)
         if scope not in self.slots:
             self.slots[scope] = find_matching_object_ids(scope, directory)
         return self.slots[scope]
 
     def get_removed_objects(self, kind: Kind, directory: ObjectIndex) -> RemovedObjects:
-        """Return the deleted objects of one kind. The result is cached until the broker's objects change."""
         self._refresh(directory)
         if kind not in self.removed:
             self.removed[kind] = find_removed_objects(kind, directory)

@@ -33,10 +33,7 @@ _MISSING: dict[str, str] = {OnMissing.FIRE_IF_GONE: "gone", OnMissing.FIRE: "gon
 
 @dataclass(frozen=True, slots=True)
 class ConditionText:
-    """An alert rule's condition as text, such as `Consumer lag > 30 min`.
-
-    `duration` is how long the condition must hold. It is empty if the rule fires immediately.
-    """
+    """A rule's condition, such as `Consumer lag > 30 min`. `duration` is empty if the rule fires immediately."""
 
     test: str
     duration: str
@@ -46,7 +43,6 @@ class ConditionText:
 
 
 def format_rule_condition(rule: Rule) -> ConditionText:
-    """Return an alert rule's condition in short form, such as `Consumer lag > 30 min`."""
     seconds = rule.for_ms / 1000
     if rule.measure == STALENESS:
         seconds += rule.above or 0

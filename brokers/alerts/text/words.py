@@ -53,10 +53,7 @@ def describe_alert_object(alert: Alert) -> str:
 
 
 def describe_object(broker: str, kind: str, vhost: str, name: str) -> str:
-    """Describe the object that a problem is about, in the form `QUEUE in VHOST on BROKER`.
-
-    The default vhost `/` is omitted.
-    """
+    """Describe an object as `QUEUE in VHOST on BROKER`. The default vhost `/` is omitted."""
     broker = formats.isolate_bidi_text(broker)
     if kind == Kind.BROKER:
         return broker
@@ -125,10 +122,7 @@ def _lists_only_names(rule: Rule) -> bool:
 
 
 def describe_threshold(rule: Rule) -> str:
-    """Describe a rule's threshold, such as `above 120 s`.
-
-    Return "" if the rule checks a state or a boolean metric, because such rules have no threshold to show.
-    """
+    """Describe a rule's threshold, such as `above 120 s`. Return "" for a state or a boolean metric."""
     if rule.states or _describe_flag(rule):
         return ""
     if rule.above is not None:
@@ -137,10 +131,7 @@ def describe_threshold(rule: Rule) -> str:
 
 
 def describe_firing_alert(alert: Alert, now_ms: int) -> str:
-    """Describe a firing alert and its duration in one line.
-
-    Example: `payments.capture on production: consumer lag 794 s, above 120 s for 2 min`
-    """
+    """Return a line such as `payments.capture on production: consumer lag 794 s, above 120 s for 2 min`."""
     rule, lasted_s = alert.rule, (now_ms - alert.began_ms) / 1000
     if rule.measure == "staleness":
         # When the alert began, the broker had already been silent for the rule's threshold.

@@ -36,10 +36,9 @@ class Outage(NamedTuple):
 
 
 def iter_downtime_samples(broker_id: int, after_ms: int, until_ms: int) -> Iterator[tuple[int, float]]:
-    """Yield a time series of how long the broker has been down, as (timestamp, seconds) pairs.
+    """Yield a timestamp and the seconds of downtime. After an outage, the value is zero, which lets alerts resolve.
 
-    Samples are ten seconds apart near the start of an outage and just after its end. Once the broker is back up, the
-    value is zero, which lets alerts resolve.
+    Samples are ten seconds apart near the start of an outage and just after its end.
     """
     history = list(iter_outages(broker_id, after_ms - _AFTER_MS, until_ms))
     for place, outage in enumerate(history):
@@ -64,7 +63,6 @@ def iter_downtime_samples(broker_id: int, after_ms: int, until_ms: int) -> Itera
 
 
 def get_downtime_seconds(broker_id: int, at_ms: int) -> float:
-    """Return how long the broker had been unresponsive at `at_ms`."""
     history = list(iter_outages(broker_id, at_ms, at_ms))
     if not history or history[-1].answered:
         return 0.0
@@ -73,10 +71,7 @@ def get_downtime_seconds(broker_id: int, at_ms: int) -> float:
 
 
 def _iter_outage_sample_times(most_ms: int) -> Iterator[int]:
-    """Yield the times at which to sample an outage, in milliseconds since it began.
-
-    The times are ten seconds apart at first, and further apart later.
-    """
+    """Yield milliseconds since an outage began, ten seconds apart at first and further apart later."""
     age_ms = 0
     while age_ms <= most_ms:
         yield age_ms
@@ -84,7 +79,6 @@ def _iter_outage_sample_times(most_ms: int) -> Iterator[int]:
 
 
 def iter_outages(broker_id: int, after_ms: int, until_ms: int) -> Iterator[Outage]:
-    """Yield the periods in which the broker was polled but did not respond."""
     events = BrokerEvent.objects.filter(broker_id=broker_id, at_ms__lte=until_ms)
     answers = events.filter(kind=EventKind.BACK, at_ms__lte=after_ms)
     first_ms = answers.order_by("-at_ms").values_list("at_ms", flat=True).first()

@@ -48,10 +48,7 @@ class RuleMatches:
 def evaluate_rule_now(
     rule: CompiledRule, brokers: Iterable[Broker], now_ms: int, scopes: ScopeCache
 ) -> Iterator[RuleMatches]:
-    """Evaluate an alert rule against the latest metrics, yielding one result per broker.
-
-    Each result lists the objects that the rule covers, and whether each object meets the rule's condition.
-    """
+    """Evaluate a rule against the latest metrics, and yield one result per broker."""
     if not is_alertable_metric(rule.scope.kind, rule.measure):
         return
     for broker in brokers:
@@ -101,8 +98,7 @@ def _read_current_metric_values(
 def refresh_alert_values(alerts: Iterable[Alert], now_ms: int) -> None:
     """Update the current and peak values of open alerts, without saving the alerts.
 
-    Each alert gets the most recent value that met its condition. If there was no such value in the last two minutes,
-    its value is left unchanged.
+    Each gets the latest value of the last two minutes that met its condition, if there is one.
     """
     groups: dict[int, dict[int, list[Alert]]] = {}
     for alert in sorted(alerts, key=lambda alert: alert.slot):
@@ -155,11 +151,6 @@ def load_aggregated_values(broker_id: int, rules: Iterable[Rule]) -> dict[tuple[
 
 
 def get_metric_name_to_display(measure: str) -> str:
-    """Return the name of the metric to display for an alert whose rule checks the metric `measure`.
-
-    This is usually `measure` itself. If the rule checks a queue's state, the number of ready messages is displayed
-    instead.
-    """
     return _SHOWN_FOR.get(measure, measure)
 
 

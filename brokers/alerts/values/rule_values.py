@@ -148,10 +148,7 @@ class RuleSampleReader:
         return series
 
     def _read_problem_flags(self, kind: Kind, slots: Slots, name: str) -> MetricSamples:
-        """Return whether each object has the named problem in the latest poll.
-
-        Problems have no history, so the result has only one sample.
-        """
+        """Problems have no history, so the result has only the latest poll."""
         snapshot = get_latest_snapshot(self.broker_id)
         if snapshot is None or not self.after_ms < snapshot.at_ms <= self.until_ms:
             return MetricSamples(np.empty(0, np.int64), slots, np.empty((len(slots), 0)))
@@ -159,11 +156,7 @@ class RuleSampleReader:
         return MetricSamples(np.array([snapshot.at_ms], np.int64), slots, values[:, None])
 
     def _read_metrics(self, kind: Kind, slots: Slots, names: Sequence[str]) -> SeriesByObject:
-        """Read the samples of the named metrics for the given objects.
-
-        Metrics that are computed over a time window are read in a separate query, because they need older data than the
-        rest.
-        """
+        """Metrics that are computed over a time window get a separate query, because they need older data."""
         paces = [
             name
             for name in names
@@ -179,11 +172,7 @@ class RuleSampleReader:
         return series
 
     def _read_new_samples(self, kind: Kind, slots: Slots, names: Sequence[str]) -> SeriesByObject:
-        """Return the metric samples that are newer than `after_ms`.
-
-        The sample at `after_ms` is read but not returned. It is only needed to detect missing data at the start of the
-        range.
-        """
+        """Return the samples after `after_ms`. The one at that time is read only to detect missing data."""
         chosen, live = slots.tolist(), self.until_ms - self.after_ms <= LIVE_MS
         ask = partial(
             read_metrics_with_collected,
@@ -230,10 +219,7 @@ class RuleSampleReader:
         return MetricSamples(times, slots, ratios)
 
     def _read_forecast(self, kind: Kind, slots: Slots, name: str, predict_ms: int) -> MetricSamples:
-        """Return a forecast of the metric for each minute in the reader's time range.
-
-        Each forecast predicts the value `predict_ms` later, based on the trend of the preceding hour.
-        """
+        """Return, for each minute, the value predicted `predict_ms` later from the trend of the preceding hour."""
         first, last = (moment // LINE_STEP_MS * LINE_STEP_MS for moment in (self.after_ms, self.until_ms))
         if first == last:
             return MetricSamples(np.empty(0, np.int64), slots, np.empty((len(slots), 0)))
@@ -251,11 +237,7 @@ class RuleSampleReader:
 def compute_ratios_to_usual_range(
     broker_id: int, rule: CompiledRule, moments: MetricSamples, start_ms: int, end_ms: int
 ) -> Values:
-    """Return each value as a multiple of what is usual for the metric.
-
-    Values are compared with the lower bound of the usual range for a "below" rule, and with the upper bound otherwise.
-    Raises UnknownMetricError.
-    """
+    """Return multiples of the usual range's upper bound, or lower for a "below" rule. Raises UnknownMetricError."""
     metric, below = get_metric_definition(rule.scope.kind, rule.measure), rule.condition.below is not None
     if metric is None:
         raise UnknownMetricError(f"The metric {rule.measure!r} has no usual range.")
@@ -295,11 +277,7 @@ def _list_inputs(rule: CompiledRule) -> tuple[str, ...]:
 
 
 def pick_worst_values(rule: Condition, series: SeriesByObject, name: str) -> Values:
-    """Return the worst value in each time bucket.
-
-    This is the minimum for a "below" rule, and the maximum otherwise. As an exception, the average is returned if the
-    rule compares the metric with its usual range, because that range is also computed from averages.
-    """
+    """Return each time bucket's worst value, or its average for the usual range, which is computed from averages."""
     if rule.usual:
         return series.values[name]
     return series.low[name] if rule.below is not None else series.high[name]

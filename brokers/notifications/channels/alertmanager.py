@@ -65,7 +65,6 @@ class Alertmanager(Settings, frozen=True, kw_only=True):
 
     @property
     def urls(self) -> list[str]:
-        """The URLs of all Alertmanager instances, split from the `url` setting."""
         return list(dict.fromkeys(_SEPARATOR.split(self.url.strip(", \n"))))
 
     @override
@@ -141,10 +140,7 @@ def _get_url_list_error(urls: list[str]) -> str:
 
 
 def build_alerts(message: Message, now_ms: int) -> Iterator[dict[str, object]]:
-    """Yield an Alertmanager alert for each object listed in the notification.
-
-    If the notification lists only some of the affected objects, one extra alert reports how many were left out.
-    """
+    """Yield an alert for each listed object, and one that reports how many objects were left out, if any."""
     shared = {"alertname": message.rule or message.title, "severity": message.severity, "broker": message.broker}
     for subject in message.objects:
         severity = subject.severity or message.severity

@@ -28,8 +28,6 @@ ON_WAIT: ContextVar[Callable[[float], None]] = ContextVar("on_wait", default=lam
 
 @dataclass(frozen=True, slots=True)
 class DeliveryResult:
-    """The result of one attempt to deliver a notification."""
-
     # The response or the error message. Users see it, so it must not contain secrets.
     detail: str
     is_delivered: bool

@@ -41,12 +41,9 @@ def list_form_fields(kind: type[Settings]) -> tuple[Field, ...]:
 def parse_settings(
     kind: type[Settings], entered: Mapping[str, object], before: Settings | None = None
 ) -> tuple[Settings, dict[str, str]]:
-    """Parse submitted channel settings. Return the settings and an error message for each invalid field.
+    """Return the submitted settings and an error for each invalid field. Raises FormError if they can't be parsed.
 
-    When editing a channel, pass its stored settings as `before`, so that omitted fields keep their values. Numbers and
-    lists may be submitted as strings.
-
-    Raises FormError if the input can't be parsed at all.
+    Omitted fields keep their values from `before`, the stored settings. Numbers and lists may be strings.
     """
     fields = {field.name: field for field in list_form_fields(kind)}
     if unknown := [name for name in entered if name not in fields]:
@@ -124,7 +121,6 @@ def _clean_value(field: Field, value: object) -> object:
 
 
 def _convert_to_field_errors(error: msgspec.ValidationError, fields: Mapping[str, Field]) -> dict[str, str]:
-    """Convert a msgspec validation error to a field name and a readable error message."""
     what, _, where = str(error).partition(" - at `$.")
     name = re.split(r"[.\[`]", where)[0]
     if name not in fields:

@@ -56,10 +56,7 @@ def restart_request_limits() -> None:
 
 
 def open_socket(host: str, port: int) -> socket.socket:
-    """Connect to a host. Must be called inside `enforce_request_limits`.
-
-    Raises OSError, or DeliveryError if the host's IP addresses are not allowed.
-    """
+    """Call this only inside `enforce_request_limits`. Raises OSError, or DeliveryError if no IP address is allowed."""
     addresses = resolve_host(host.strip("[]"), port, min(LIMITS.connect, CALL.get_remaining_seconds()))
     try:
         return connect_socket(ReceiverGuard().select_addresses(host, addresses), LIMITS.connect)

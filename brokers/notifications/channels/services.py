@@ -23,10 +23,7 @@ _NO_LINKS = "Notifications have no links. Confirm Warren’s URL in Settings ›
 def create_channel(
     name: str, kind: str, settings: Mapping[str, object], *, by_whom: str = "", **columns: object
 ) -> Channel:
-    """Create a notification channel. Raises FormError if the input is invalid.
-
-    Extra keyword arguments set the channel's model fields, such as `enabled`.
-    """
+    """Create a channel with the model fields in `columns`. Raises FormError if the input is invalid."""
     if kind not in KINDS:
         raise FormError({"kind": f"Enter one of {', '.join(KINDS)}."})
     channel = Channel(kind=kind, fallback=not Channel.objects.exists(), problems=has_problem_notifications())
@@ -36,11 +33,7 @@ def create_channel(
 def update_channel(
     channel: Channel, settings: Mapping[str, object] | None = None, *, by_whom: str = "", **columns: object
 ) -> Channel:
-    """Update a notification channel. Raises FormError if the input is invalid.
-
-    Omitted settings and blank secrets keep their values. Extra keyword arguments set model fields, such as `name` and
-    `enabled`.
-    """
+    """Update a channel and its `columns`. Omitted settings and blank secrets keep their values. Raises FormError."""
     problems: dict[str, str] = {}
     old_name = channel.name
     old_report = channel.weekly_report
@@ -202,7 +195,6 @@ def _check_weekly_report(channel: Channel) -> dict[str, str]:
 
 
 def _rename_channel_in_rules(before: str, now: str) -> None:
-    """Update the rules that refer to a renamed channel."""
     for rule in Rule.objects.select_for_update():
         if before in (*rule.notify, *rule.escalate_to):
             Rule.objects.filter(pk=rule.pk).update(

@@ -115,7 +115,6 @@ class Evidence:
 
 
 def list_evidence(facts: BrokerFacts, problems: Iterable[Problem], now_ms: int) -> list[Evidence]:
-    """Return the evidence of one broker's problems."""
     found = [evidence for problem in problems for evidence in iter_evidence(problem, now_ms)]
     for evidence in found:
         evidence.hold = _find_hold(facts, evidence)

@@ -22,17 +22,13 @@ LONGER = 1.5
 
 @dataclass(frozen=True, slots=True)
 class RecurringAlertMute:
-    """The reason a recurring alert is muted.
-
-    `times` is how often the alert has resolved by itself, and `until_ms` is when the mute ends.
-    """
+    """`times` is how often the alert has resolved by itself, and `until_ms` is when the mute ends."""
 
     times: int
     until_ms: int
 
 
 def can_mute_as_recurring(kind: str, measure: str) -> bool:
-    """Return whether alerts on a metric can be muted as recurring."""
     return kind == Kind.QUEUE and measure in OF_A_QUEUE
 
 
@@ -44,10 +40,7 @@ class RecurringAlertDetector:
         self._durations_ms: dict[tuple[int, int], dict[int, list[int]]] = {}
 
     def find_mute_for_alert(self, alert: Alert) -> RecurringAlertMute | None:
-        """Return the details of the mute if this alert is muted as recurring, or None.
-
-        The alert's rule must already be loaded.
-        """
+        """The alert's rule must already be loaded."""
         rule = alert.rule
         can_mute = rule.mute_recurring and can_mute_as_recurring(alert.kind, rule.measure)
         if not can_mute or alert.severity == Severity.CRITICAL:

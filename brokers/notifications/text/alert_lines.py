@@ -32,20 +32,13 @@ def describe_firing_alerts(alerts: Sequence[Alert], now_ms: int) -> Subjects:
 
 
 def _get_problem_start_ms(alert: Alert) -> int:
-    """Return when the problem behind an alert began.
-
-    For a stale data alert, this is when the broker stopped responding.
-    """
+    """For a stale data alert, the problem began when the broker stopped responding."""
     silent_ms = (alert.rule.above or 0) * 1000 if alert.rule.measure == STALENESS else 0
     return int(alert.began_ms - silent_ms)
 
 
 def _build_detail_lines_by_alert_id(alerts: Sequence[Alert]) -> dict[int, str]:
-    """Return an extra line of detail for each alert in a notification, keyed by alert ID.
-
-    For a queue, the line gives the message and consumer counts. For a broker that is not responding, it gives the
-    error.
-    """
+    """Return each queue's message and consumer counts, or the error of a broker that is not responding."""
     first = alerts[0]
     if first.rule.measure == STALENESS:
         state = PollState.objects.filter(broker=first.broker_id).first()

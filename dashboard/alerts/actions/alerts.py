@@ -59,11 +59,9 @@ def acknowledge_alert(actor: Actor, alert: Alert, comment: str = "") -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SilenceDocument:
-    """A request to silence alerts, as submitted through the form or the API.
+    """A silence from the form or the API. None means now in `starts_ms`, and all in `rule_id` and `broker_id`.
 
-    - If `starts_ms` is None, the silence starts immediately.
-    - If `rule_id` or `broker_id` is None, the silence applies to all rules or all brokers.
-    - `selection` is matched against the name of the queue or other object that an alert is about.
+    `selection` is matched against the name of the queue or other object that an alert is about.
     """
 
     reason: str
@@ -140,11 +138,7 @@ def _name_objects(selection: NameSelection) -> str:
 
 
 def _can_select_rule_for_silence(rights: Rights, rule: Rule, broker: Broker | None, vhost: str) -> bool:
-    """Return whether the user may select this alert rule when creating a silence.
-
-    A silence shows the rule's name, so the user must either be allowed to view the rule or be silencing a broker or
-    vhost that the rule applies to.
-    """
+    """A silence shows the rule's name, so the user must be allowed to view the rule, or silence where it applies."""
     if RuleAccess.from_rights(rights).may_view(rule):
         return True
     return broker is not None and is_rule_applicable(rule, broker, vhost)

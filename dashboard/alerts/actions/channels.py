@@ -65,9 +65,7 @@ def _record_change(done: AuditedAction, before: Mapping[str, object], after: Map
 
 
 def delete_channel(actor: Actor, channel: Channel) -> None:
-    """Delete a channel and its queued notifications. Raises ActionRefusedError if a rule or team still uses the
-    channel.
-    """
+    """Delete a channel and its queued notifications. Raises ActionRefusedError if a rule or team still uses it."""
     with act(actor, "channel.delete", needs=Role.ADMINISTRATOR, subject=channel.name):
         for label, model in (("rules", Rule), ("teams", Team)):
             rows = model.objects.order_by("name").values_list("name", "notify", "escalate_to")
@@ -79,7 +77,6 @@ def delete_channel(actor: Actor, channel: Channel) -> None:
 
 
 def send_test_notification(actor: Actor, channel: Channel) -> DeliveryResult:
-    """Send a test notification and return the delivery result."""
     with act(actor, "channel.test", needs=Role.ADMINISTRATOR, subject=channel.name) as done:
         receipt = send_test(channel)
         done.detail = receipt.detail

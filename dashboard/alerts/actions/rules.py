@@ -30,10 +30,7 @@ class _ForbiddenError(ActionRefusedError):
 def _audit_rule_action(
     actor: Actor, action: str, stored: Rule | None, draft: Rule | None, intent: Mapping[str, Any] | None = None
 ) -> Iterator[AuditedAction]:
-    """Check permissions for a change to an alert rule, and record the change in the audit log.
-
-    The user must have access to both the existing rule (`stored`) and the new version (`draft`).
-    """
+    """Audit a change to a rule. The user must have access to both the `stored` rule and the new `draft`."""
     access = RuleAccess.from_rights(actor.rights)
     rules = [rule for rule in (stored, draft) if rule is not None]
     # Whoever reads a vhost's audit log must not see another vhost in the entry.

@@ -24,11 +24,7 @@ _LEAST = {"notice": "All severities", "warning": "Warning and critical", "critic
 
 
 class ChannelForm(Form):
-    """The form for a notification channel.
-
-    Each channel type adds its own fields. Their names are prefixed with `s-`, so that they can't clash with the common
-    fields.
-    """
+    """Each channel type adds its own fields, with the prefix `s-` so that they can't clash with the common ones."""
 
     name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
     least = fields.OpenChoice("Severities", choices=_LEAST)
@@ -145,10 +141,7 @@ def _make_name_unique(name: str) -> str:
 
 
 def _build_setting_field(setting: Field, value: object) -> forms.Field:
-    """Build the form field for one setting of a notification channel.
-
-    `value` is the field's initial value. It is None if the setting is a secret that has already been saved.
-    """
+    """`value` is the initial value, or None for a secret that has already been saved."""
     if setting.input == "secret":
         return fields.Secret(setting.label, setting.help, kept=value is None)
     if setting.input == "choice":

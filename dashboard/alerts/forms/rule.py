@@ -271,7 +271,6 @@ class RuleForm(SelectionForm):
         return self._parse_threshold("threshold") if self.compares == "number" else None
 
     def clean_clear(self) -> float | None:
-        """Convert the threshold at which the alert resolves to the metric's base unit, such as bytes."""
         return self._parse_threshold("clear") if self.compares == "number" and self.cleaned_data["clear"] else None
 
     def clean_labels(self) -> dict[str, str]:

@@ -38,10 +38,7 @@ _LABEL = re.compile(
 
 
 def clear_dependent_fields(params: QueryDict, changed: str) -> QueryDict:
-    """Return a copy of the form data without the values that became obsolete when the user edited `changed`.
-
-    For example, selecting another metric clears the threshold.
-    """
+    """Return the form data without what editing `changed` made obsolete, such as the threshold of another metric."""
     values = params.copy()
     if changed != "compare":
         outdated = ["threshold", "clear", "compare", "predict", "window", "is"]

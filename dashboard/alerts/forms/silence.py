@@ -50,7 +50,6 @@ class SilenceForm(SilencePeriodForm, SelectionForm):
         self.fields["rule"] = fields.OpenChoice("Rule", choices=[("", "All rules"), *self.rules])
 
     def clean(self) -> None:
-        """Validate the fields, and build the silence's settings from them."""
         super().clean()
         data = self.cleaned_data
         broker_id = parse_id(data["broker"]) if data["broker"] else None

@@ -18,8 +18,6 @@ _TONES = {"paused": "idle", "queued": "idle"}
 
 @dataclass(frozen=True, slots=True)
 class ChannelRow:
-    """A notification channel with its recipient and the result of its last delivery."""
-
     channel: Channel
     kind: str
     receiver: str
@@ -31,7 +29,6 @@ class ChannelRow:
 
     @property
     def tone(self) -> str:
-        """The color in which the channel's status is shown."""
         return _TONES.get(self.icon, self.icon)
 
 

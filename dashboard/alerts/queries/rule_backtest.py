@@ -71,8 +71,6 @@ class FiringPeriod:
 
 @dataclass(frozen=True, slots=True)
 class AlternativeThreshold:
-    """The backtest result for an alternative threshold."""
-
     threshold: str
     times: str
     lasted: str
@@ -81,10 +79,7 @@ class AlternativeThreshold:
 
 @dataclass(frozen=True, slots=True)
 class BacktestSummary:
-    """The result of backtesting an alert rule.
-
-    `watched` says what the chart stands for, such as `worst of 3 queues`.
-    """
+    """The result of a backtest. `watched` says what the chart stands for, such as `worst of 3 queues`."""
 
     period: str
     period_ms: int
@@ -101,7 +96,6 @@ class BacktestSummary:
 
     @property
     def firing_count_text(self) -> str:
-        """How often the rule would have fired, such as `once` or `3 times`."""
         return format_number_of_times(self.times)
 
     @property
@@ -116,7 +110,6 @@ class BacktestSummary:
 
 
 def format_number_of_times(number: int) -> str:
-    """Format a count as `once` or `3 times`."""
     return "once" if number == 1 else f"{formats.format_count(number)} times"
 
 
@@ -128,11 +121,7 @@ _newest: dict[int | None, int] = {}
 def compute_backtest_summary(
     rule: Rule, brokers: Sequence[Broker], span: str, now_ms: int, who: int | None
 ) -> BacktestSummary | None:
-    """Backtest an alert rule against the stored metric history.
-
-    Backtests run one at a time, so this call may have to wait. If the same user requests another backtest in the
-    meantime, this one is skipped and None is returned.
-    """
+    """Backtests run one at a time. Return None if the same user requests another one while this one waits."""
     number = _newest[who] = next(_numbers)
     with _lock:
         return _run_and_summarize_backtest(rule, brokers, span, now_ms) if _newest[who] == number else None

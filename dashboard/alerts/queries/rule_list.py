@@ -51,7 +51,6 @@ class RuleRow:
 
     @property
     def tone(self) -> str:
-        """The color in which the rule's state is shown."""
         return _TONES.get(self.icon, self.icon)
 
 
@@ -113,8 +112,6 @@ def _get_state_label_and_icon(rule: Rule, counts: Mapping[str, int], *, knows: b
 
 @dataclass(frozen=True, slots=True)
 class LastEvaluation:
-    """Statistics about the latest evaluation of the alert rules: its time, object count and duration."""
-
     at: dt.datetime
     objects: int
     took: str

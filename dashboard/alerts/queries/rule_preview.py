@@ -46,14 +46,12 @@ class RulePreview:
 
     @property
     def current_matches_description(self) -> str:
-        """A sentence that names the objects that currently meet the condition."""
         if self.hit:
             return f"The condition is currently met by {self._current_matches_text}."
         return "The condition is not currently met." if self.count > self.unknown else ""
 
     @property
     def current_matches_label(self) -> str:
-        """A short label that names the objects that currently meet the condition."""
         if not self.count:
             return f"No matching {self.kind}s"
         if self.unknown == self.count:
@@ -103,7 +101,6 @@ class TemplateSuggestion:
 
     @property
     def group_heading(self) -> str:
-        """The heading that the template is listed under."""
         return {Kind.QUEUE: "Queues", Kind.NODE: "Nodes"}.get(Kind(self.rule.kind), "Brokers and vhosts")
 
 

@@ -59,12 +59,7 @@ _MIB = 2**20
 
 @dataclass(frozen=True, slots=True)
 class ThresholdUnit:
-    """The unit in which a threshold is entered in the alert rule form.
-
-    - `suffix`: the unit's label.
-    - `factor`: the multiplier that converts a stored value to this unit.
-    - `default`: the initial threshold.
-    """
+    """A threshold's unit in the rule form. `factor` converts a stored value to it, and `suffix` is its label."""
 
     suffix: str = ""
     factor: float = 1
@@ -96,7 +91,6 @@ USUAL_SCALES = {"above": ThresholdUnit("× usual", default=3), "below": Threshol
 
 
 def get_threshold_unit(kind: Kind, name: str) -> ThresholdUnit:
-    """Return the input unit for a metric's threshold."""
     return _SCALES.get(get_metric_unit(kind, name), ThresholdUnit())
 
 
@@ -108,10 +102,7 @@ def get_metric_label(kind: Kind, name: str) -> str:
 
 
 def build_metric_choices(kind: Kind, chosen: str) -> list[tuple[str, list[tuple[str, str]]]]:
-    """Return the option groups for the metric dropdown.
-
-    Commonly used metrics come first, followed by the others in alphabetical order.
-    """
+    """Return the dropdown's option groups: the common metrics, and then the others in alphabetical order."""
     common = _FIRST.get(kind, ())
     others = ({chosen} | set(_list_metrics_for_threshold_rules(kind))) - set(common)
     groups = {
@@ -126,7 +117,6 @@ def build_metric_choices(kind: Kind, chosen: str) -> list[tuple[str, list[tuple[
 
 
 def get_default_metric(kind: Kind) -> str:
-    """Return the metric that the form starts with."""
     return (_FIRST.get(kind) or _list_metrics_for_threshold_rules(kind))[0]
 
 
@@ -172,7 +162,6 @@ def round_threshold(rule: CompiledRule, value: float) -> float:
 
 
 def format_metric_value_compactly(kind: Kind, name: str, value: float) -> str:
-    """Format a metric value compactly with its unit, for an axis label."""
     unit = get_metric_unit(kind, name)
     if unit == "flag":
         return _FLAGS.get(value, "")

@@ -26,10 +26,7 @@ def can_view_alert(rights: Rights, alert: Alert) -> bool:
 
 
 def can_view_alerts_in_vhost(rights: Rights, broker_id: int, vhost: str) -> bool:
-    """Return whether a user can see the alerts in a vhost.
-
-    An empty `vhost` stands for the alerts about the broker itself and its nodes.
-    """
+    """An empty `vhost` stands for the alerts about the broker itself and its nodes."""
     return rights.can_see_whole_broker(broker_id) or (bool(vhost) and rights.can_see_vhost(broker_id, vhost))
 
 

@@ -27,7 +27,6 @@ from dashboard.core.responses import redirect_with_full_page_load, sanitize_loca
 
 @require_safe
 def channels_page(request: HttpRequest) -> HttpResponse:
-    """List the channels."""
     rights = get_request_rights(request)
     require_role(rights, Role.VIEWER)
     rows = list_channel_rows(timezone.get_current_timezone(), clock.now_ms())
@@ -61,7 +60,6 @@ def edit_channel(request: HttpRequest, channel_id: int) -> HttpResponse:
 @require_POST
 @require_global_admin
 def send_test_notification(request: HttpRequest, channel_id: int) -> HttpResponse:
-    """Send a test notification to a channel and report the result."""
     channel = _get_channel_or_404(channel_id)
     attempt = acting.send_test_notification(get_request_actor(request), channel)
     if attempt.is_delivered:

@@ -60,7 +60,6 @@ def render_template_previews(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 def toggle_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
-    """Enable or disable a rule."""
     rule = get_visible_rule_or_404(RuleAccess.from_rights(get_request_rights(request)), rule_id)
     acting.set_rule_enabled(get_request_actor(request), rule, request.POST.get("on") == "yes")
     return redirect(sanitize_local_path(request.POST.get("back", "")) or "pages:alert_rules")

@@ -94,11 +94,7 @@ def _get_alert_rule_permissions(request: HttpRequest) -> RuleAccess:
 
 
 def _apply_defaults_for_new_rule(access: RuleAccess, query: QueryDict, scope: EditorScope) -> QueryDict:
-    """Return a copy of the query parameters with the defaults for a new alert rule filled in.
-
-    The default broker and vhost are those in the top bar, or else ones that the user can access. If any teams exist,
-    the option to notify an object's owners is on by default.
-    """
+    """Default to the scope in the top bar, or else to one that the user can access. Notify owners if teams exist."""
     fields = query.copy()
     role = Role.OPERATOR if may_create_rules(access.rights) else Role.VIEWER
     if not {"broker", "vhost"} & fields.keys() and access.has_role_on_broker_and_vhost(role, *scope.patterns):
@@ -112,10 +108,7 @@ def _apply_defaults_for_new_rule(access: RuleAccess, query: QueryDict, scope: Ed
 
 
 def _convert_names_to_glob_patterns(access: RuleAccess, query: QueryDict) -> QueryDict:
-    """Convert the broker, vhost and object names in the query to glob patterns that match them exactly.
-
-    The query is returned unchanged unless it has the `exact` parameter.
-    """
+    """If the query has `exact`, convert its broker, vhost and object names to patterns that match only those."""
     if "exact" not in query:
         return query
     fields = query.copy()

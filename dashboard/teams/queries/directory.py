@@ -44,7 +44,6 @@ class VisibleTeams:
 
     @cached_property
     def user_team_ids(self) -> frozenset[int]:
-        """The IDs of the teams that the user belongs to."""
         return get_user_team_ids(self.rights.user_id)
 
     @cached_property
@@ -63,10 +62,7 @@ class VisibleTeams:
         return RuleAccess.from_rights(self.rights)
 
     def list_visible_queue_patterns(self, team: Team) -> list[PatternDocument]:
-        """Return the queue patterns of a team that the user may see.
-
-        Patterns for brokers or vhosts that the user can't access are left out, because they could reveal names.
-        """
+        """Leave out the patterns for brokers or vhosts that the user can't access, because they could reveal names."""
         patterns = list_team_patterns(team)
         return [
             pattern

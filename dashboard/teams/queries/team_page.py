@@ -16,8 +16,6 @@ from dashboard.teams.queries.directory import VisibleTeams
 
 @dataclass(frozen=True, slots=True)
 class TeamRow:
-    """A team in the list."""
-
     team: Team
     queues: int
     members: int
@@ -36,10 +34,7 @@ def list_teams(directory: VisibleTeams) -> list[TeamRow]:
 
 @dataclass(frozen=True, slots=True)
 class PatternRow:
-    """A team's queue name pattern, with counts of the queues that match it.
-
-    `owned` counts the matching queues that belong to the team, and `overridden` counts the other matching queues.
-    """
+    """A team's pattern. `owned` counts the matching queues that belong to the team, and `overridden` the others."""
 
     pattern: PatternDocument
     owned: int

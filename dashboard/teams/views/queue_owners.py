@@ -56,10 +56,7 @@ def unowned_queues_page(request: HttpRequest) -> HttpResponse:
 
 
 def _assign_selected_queues_to_teams(request: HttpRequest, directory: VisibleTeams) -> None:
-    """Assign the selected queues to the team that the user chose.
-
-    If no team was chosen, each queue is assigned to its suggested team.
-    """
+    """Assign each selected queue to the team that the user chose, or else to its suggested team."""
     rows, teams = directory.rows, {team.pk: team for team in directory.teams}
     names, vhosts = rows.get_text_column("name"), rows.get_text_column("vhost")
     unowned = {

@@ -32,7 +32,6 @@ _dialog = require_http_methods(["GET", "HEAD", "POST"])
 
 @require_safe
 def teams_page(request: HttpRequest) -> HttpResponse:
-    """List the teams that the user can see."""
     directory = VisibleTeams(get_request_rights(request))
     context = {
         "rows": queries.list_teams(directory),
@@ -91,7 +90,6 @@ def edit_team(request: HttpRequest, team_id: int) -> HttpResponse:
 @_dialog
 @require_global_admin
 def add_pattern(request: HttpRequest, team_id: int) -> HttpResponse:
-    """Add a name pattern that determines which queues a team owns."""
     team, form = _get_team_or_404(request, team_id), PatternForm(_get_post_data(request))
 
     def append_pattern(stored: TeamDocument) -> dict[str, object]:
@@ -120,7 +118,6 @@ def add_member(request: HttpRequest, team_id: int) -> HttpResponse:
 @require_POST
 @require_global_admin
 def remove_member_or_pattern(request: HttpRequest, team_id: int) -> HttpResponse:
-    """Remove a member or a queue pattern from a team."""
     post = request.POST
     pattern = post.get("broker"), post.get("vhost"), post.get("name")
 

@@ -95,10 +95,8 @@ def is_pager(url: str) -> bool:
 def list_incident_keys(url: str, message: Message) -> tuple[str, ...]:
     """Return the keys of the incidents to open or close in a service such as PagerDuty.
 
-    There are two special results:
-
-    - `()`: send nothing, because other alerts are still firing and the incident must stay open.
-    - `("",)`: send without a key, because the service doesn't use keys or the URL already contains one.
+    `()` means that nothing is sent, because other alerts are still firing and the incident must stay open. `("",)`
+    means no key, because the service doesn't use keys or the URL already contains one.
     """
     parameter = _INCIDENTS.get(get_service_scheme(url))
     if parameter is None or parameter in parse_qs(urlsplit(url).query):
@@ -111,10 +109,7 @@ def list_incident_keys(url: str, message: Message) -> tuple[str, ...]:
 
 
 def build_apprise_client(url: str, message: Message | None = None, incident: str = "") -> Any:
-    """Return an Apprise client for a service URL, or None if Apprise can't parse the URL.
-
-    `incident` is one of the keys from `list_incident_keys`.
-    """
+    """Return an Apprise client, or None if Apprise can't parse the URL. `incident` is from `list_incident_keys`."""
     # Importing is slow: load Apprise only when it is used, and only one of its 200 plugins.
     import apprise  # noqa: PLC0415
 

@@ -134,10 +134,7 @@ def _escape_mentions(text: str) -> str:
 
 
 def _close_opsgenie_or_jira_alert(alerts_url: str, plugin: Any, note: str, name: str) -> None:
-    """Close an Opsgenie or Jira Service Management alert. Raises DeliveryError.
-
-    The request is sent directly, because Apprise would use the wrong alert ID.
-    """
+    """Send the request directly, because Apprise would use the wrong alert ID. Raises DeliveryError."""
     url = f"{alerts_url}/{quote(plugin.alias, safe='')}/close"
     try:
         with open_service_session() as session:

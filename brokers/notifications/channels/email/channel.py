@@ -73,7 +73,6 @@ class Email(Settings, frozen=True, kw_only=True):
 
     @property
     def effective_port(self) -> int:
-        """The configured port, or the default for the encryption mode."""
         return self.port or PORTS[self.security]
 
     @property

@@ -60,10 +60,7 @@ class GuardedSMTP(smtplib.SMTP):
         raise UnconfirmedError(f"did not confirm the message within {self.reply_s:g} s. It may still arrive.")
 
     def sign_in(self, username: str, password: str) -> None:
-        """Authenticate with the SMTP server.
-
-        smtplib only supports ASCII credentials, so others are sent manually as UTF-8 (RFC 4616).
-        """
+        """smtplib only supports ASCII credentials, so others are sent manually as UTF-8 (RFC 4616)."""
         if f"{username}{password}".isascii():
             self.login(username, password)
             return
