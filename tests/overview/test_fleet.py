@@ -355,7 +355,7 @@ def test_incomplete_totals_name_the_unresponsive_node() -> None:
     assert of_broker is not None
     for cells, names in (
         (of_fleet.cells, ("page.ready", "page.publish", f"{key}.ready", f"{key}.publish")),
-        (of_broker.cells, (f"{key}.ready", f"{key}.publish")),
+        (of_broker.cells, (f"{key}.ready", f"{key}.publish_rate")),
     ):
         assert {cells[name].unknown for name in names} == {said}
 

@@ -119,7 +119,6 @@ def build_polling_summary(poll: PollState, now_ms: int, snapshot: LatestSnapshot
         f"{key}.cpu": build_last_poll_cell(formats.format_elapsed_time(tick.cpu_s)),
         f"{key}.bytes": build_last_poll_cell(formats.format_size(tick.wire_bytes)),
         f"{key}.time": build_last_poll_cell(formats.format_elapsed_time(tick.total_response_seconds)),
-        f"{key}.definitions": Cell(since_ms=poll.definitions_ms or None, text="" if poll.definitions_ms else "never"),
     }
     for at, call in enumerate(tick.calls):
         cells[f"{key}.call.{at}.time"] = Cell(text=formats.format_elapsed_time(call.seconds))

@@ -93,7 +93,6 @@ def build_collector_page(rights: Rights, now_ms: int) -> CollectorPage:
     cells: Cells = {
         "page.collector": running,
         "page.collector.says": Cell(text=detail),
-        "page.last": Cell(since_ms=last_ms or None, text="" if last_ms else "never"),
     }
     ok_ms = {poll.broker_id: poll.last_ok_ms for poll in polls}
     for broker in brokers:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.core.severity import RANKS, Severity
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_list_url
-from brokers.core.text.wording import describe_redelivery_percentage, format_quantity
+from brokers.core.text.wording import format_quantity
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Problem
 from brokers.status.summary import VhostHealth
@@ -25,7 +25,7 @@ from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
 from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.overview.queries.broker_rows import build_broker_state_cell
-from dashboard.overview.queries.totals import compute_backlog_growth, describe_connection_churn
+from dashboard.overview.queries.totals import compute_backlog_growth
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
 from dashboard.problems.queries.page import build_top_problem_rows
 from dashboard.problems.queries.rows import build_live_problem_values
@@ -130,13 +130,7 @@ def build_broker_page(
     shown = vhosts[:VHOSTS_SHOWN]
     published, publishing_cells = build_publishing_stats_cards(facts, poll, zone)
     routed, exchange_cells = build_exchange_table(facts, exchanges_by)
-    cells = (
-        _build_header_cells(facts, problems)
-        | _build_metric_cells(facts)
-        | build_node_table_cells(facts)
-        | publishing_cells
-        | exchange_cells
-    )
+    cells = _build_header_cells(facts, problems) | build_node_table_cells(facts) | publishing_cells | exchange_cells
     cells |= build_live_problem_values(build_top_problem_rows(rights, problems, _PROBLEMS, now_ms)) | (
         how.cells if how else {}
     )
@@ -192,8 +186,10 @@ def sort_vhosts_by_severity(
 
 
 def _build_header_cells(facts: VisibleBrokerState, problems: OpenProblems) -> Cells:
+    why = cell_builders.explain_why_total_is_unknown(facts, "ready")
     return {
         f"b.{facts.id}.state": build_broker_state_cell(facts, problems),
+        f"b.{facts.id}.ready": cell_builders.build_count_cell(facts.get_metric_total("ready"), why),
         "page.summary": Cell(text=describe_broker(facts)),
         "page.balance": Cell(text=_describe_rates_and_backlog_trend(facts)),
         "page.checked": Cell(text=formats.format_time_with_seconds(facts.at_ms)),
@@ -238,89 +234,6 @@ def _describe_rates_and_backlog_trend(facts: VisibleBrokerState) -> str:
         return f"{moves}; the backlog is steady."
     change = f"{'is growing' if grown > 0 else 'is shrinking'} by {formats.format_count(abs(round(grown)))} per minute"
     return f"{moves}; the backlog {change}."
-
-
-def _build_metric_cells(facts: VisibleBrokerState) -> Cells:
-    key = f"b.{facts.id}"
-    why = cell_builders.explain_missing_data(facts)
-    at = f"at {formats.format_time_with_seconds(facts.at_ms)}" if facts.at_ms and not facts.has_fresh_data else ""
-
-    def build_sparkline_cell(name: str, **more: object) -> Cell:
-        times, values = facts.get_sparkline(name)
-        return cell_builders.build_sparkline_cell(values, times, **more)  # type: ignore[arg-type]
-
-    unacked = facts.get_metric_total("unacked")
-    again = describe_redelivery_percentage(
-        facts.get_metric_total("deliver_rate"), facts.get_metric_total("redeliver_rate")
-    )
-    cells: Cells = {
-        # Without fresh data, a gauge shows its last value in gray with a timestamp, and a rate is unknown.
-        f"{key}.ready": cell_builders.build_count_cell(
-            facts.get_metric_total("ready"), cell_builders.explain_why_total_is_unknown(facts, "ready")
-        ),
-        f"{key}.ready.spark": build_sparkline_cell("ready", floor=50),
-        f"{key}.ready.detail": Cell(
-            text=at or ("" if math.isnan(unacked) else f"{formats.format_count(unacked)} unacked")
-        ),
-        f"{key}.publish": cell_builders.build_total_rate_cell(facts, "publish_rate"),
-        f"{key}.publish.spark": build_sparkline_cell("publish_rate", area=False),
-        f"{key}.publish.detail": Cell(text=_describe_unroutable_rate(facts)),
-        f"{key}.ack": cell_builders.build_total_rate_cell(facts, "ack_rate"),
-        f"{key}.ack.spark": build_sparkline_cell("ack_rate", area=False),
-        f"{key}.redeliver": cell_builders.build_total_rate_cell(facts, "redeliver_rate"),
-        f"{key}.redeliver.detail": Cell(text=again if facts.has_fresh_data else ""),
-    }
-    messages = sum(group.messages for group in facts.dead_letters)
-    queues = sum(group.queues for group in facts.dead_letters)
-    cells[f"{key}.dead"] = cell_builders.build_count_cell(messages if facts.at_ms else math.nan, why)
-    where = f"in {formats.format_queue_count(queues)}" if queues else "" if math.isnan(messages) else "none"
-    cells[f"{key}.dead.detail"] = Cell(text=at or where)
-    if not facts.sees_all_vhosts:
-        return cells
-    cells[f"{key}.gap"] = add_read_time_to_tooltip(
-        cell_builders.build_rate_cell(
-            compute_unconfirmed_publish_rate(facts) if facts.has_fresh_data else math.nan,
-            cell_builders.explain_why_total_is_unknown(facts, "confirm_gap"),
-        ),
-        get_metric_last_read_time_ms(facts.snapshot, facts.kind, "confirm_gap"),
-    )
-    cells[f"{key}.gap.detail"] = Cell(text=_describe_publisher_confirm_rate(facts))
-    connections, channels = facts.get_metric_total("connections"), facts.get_metric_total("channels")
-    cells[f"{key}.connections"] = cell_builders.build_count_cell(
-        connections, cell_builders.explain_why_total_is_unknown(facts, "connections")
-    )
-    cells[f"{key}.connections.spark"] = build_sparkline_cell("connections", area=False)
-    cells[f"{key}.connections.detail"] = Cell(
-        text=at or ("" if math.isnan(channels) else f"{formats.format_count(channels)} channels")
-    )
-    open_rate = facts.get_metric_total("connection_open_rate")
-    cells[f"{key}.churn"] = cell_builders.build_rate_cell(open_rate if facts.has_fresh_data else math.nan, why)
-    cells[f"{key}.churn.detail"] = Cell(
-        text=describe_connection_churn(open_rate, facts.get_metric_total("connection_close_rate")) if not at else ""
-    )
-    return cells
-
-
-def compute_unconfirmed_publish_rate(facts: VisibleBrokerState) -> float:
-    """Return the publish rate minus the confirm rate, or 0 if the difference is negative."""
-    gap = facts.get_metric_total("received_confirm_rate") - facts.get_metric_total("confirm_rate")
-    return gap if math.isnan(gap) else max(0.0, gap)
-
-
-def _describe_publisher_confirm_rate(facts: VisibleBrokerState) -> str:
-    expected, confirmed = facts.get_metric_total("received_confirm_rate"), facts.get_metric_total("confirm_rate")
-    if not facts.has_fresh_data or math.isnan(expected) or math.isnan(confirmed):
-        return ""
-    if expected < 0.05:
-        return "no publisher uses confirms"
-    return f"{formats.format_rate(confirmed)} of {formats.format_rate(expected)}/s confirmed"
-
-
-def _describe_unroutable_rate(facts: VisibleBrokerState) -> str:
-    returned, dropped = facts.get_metric_total("return_rate"), facts.get_metric_total("drop_rate")
-    if not facts.has_fresh_data or math.isnan(returned) or math.isnan(dropped):
-        return ""
-    return f"unroutable {formats.format_rate(returned + dropped)}/s"
 
 
 def _build_vhost_state_cell(
