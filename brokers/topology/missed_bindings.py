@@ -40,7 +40,7 @@ def find_almost_matching_bindings(
     router = topology.router
     reached = {hop.place.name for hop in hops}
     sent = headers_to_api_json(headers, old=router.old)
-    candidates: list[tuple[int, str, NearMiss]] = []
+    candidates: list[tuple[int, NearMiss]] = []
     for exchange in exchanges:
         kind = router.get_exchange_type(exchange)
         places = (
@@ -58,15 +58,15 @@ def find_almost_matching_bindings(
                 lacks, why = _explain_topic_mismatch(place.key, keys[0])
             else:
                 lacks, why = 1, f"The routing key is {keys[0] or 'empty'}."
-            candidates.append((lacks, why, NearMiss(exchange, place, why)))
+            candidates.append((lacks, NearMiss(exchange, place, why)))
     nearest = heapq.nsmallest(_COMPARED, candidates, key=lambda candidate: candidate[0])
     alike = SequenceMatcher(None, "", keys[0].lower(), autojunk=False)
 
-    def compute_mismatch_score(candidate: tuple[int, str, NearMiss]) -> tuple[int, float]:
-        alike.set_seq1(candidate[2].place.key.lower())
+    def compute_mismatch_score(candidate: tuple[int, NearMiss]) -> tuple[int, float]:
+        alike.set_seq1(candidate[1].place.key.lower())
         return candidate[0], -alike.ratio()
 
-    return tuple(candidate[2] for candidate in sorted(nearest, key=compute_mismatch_score)[:_SHOWN])
+    return tuple(candidate[1] for candidate in sorted(nearest, key=compute_mismatch_score)[:_SHOWN])
 
 
 def _explain_topic_mismatch(pattern: str, key: str) -> tuple[int, str]:
@@ -77,9 +77,8 @@ def _explain_topic_mismatch(pattern: str, key: str) -> tuple[int, str]:
     least = len(bound) - len(many)
     if len(sent) < least or (not many and len(sent) > least):
         needs = f"{least} or more" if many else str(least)
-        return abs(
-            len(sent) - least
-        ) + 1, f"The key has {_format_word_count(len(sent))}, and the pattern needs {needs}."
+        why = f"The key has {_format_word_count(len(sent))}, and the pattern needs {needs}."
+        return abs(len(sent) - least) + 1, why
     first = len(sent) - len(tail)
     pairs = [*enumerate(head), *enumerate(tail, first)]
     wrong = [(at, word) for at, word in pairs if word not in {ONE, sent[at]}]

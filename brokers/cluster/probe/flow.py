@@ -124,7 +124,7 @@ class _Stopwatch:
         self.steps.append(StepTime(step, began, self.elapsed_ms - began))
 
 
-def run_probe(address: Address, queue_type: str, within_s: float = _WITHIN_S, protocol: str = PROTOCOLS[0]) -> Round:
+def run_probe(address: Address, queue_type: str, protocol: str = PROTOCOLS[0]) -> Round:
     """Publish and consume one test message. If a step fails, stop and report the failure in the result."""
     if queue_type not in _QUEUE_TYPES:
         raise ValueError(f"A probe goes through a classic or a quorum queue, not {queue_type!r}.")
@@ -132,17 +132,16 @@ def run_probe(address: Address, queue_type: str, within_s: float = _WITHIN_S, pr
     connection: Connection | Amqp10Connection | None = None
     try:
         with watch.time_step(Step.CONNECT):
-            connection = (
-                Amqp10Connection(address, within_s)
-                if protocol == "1.0"
-                else open_unauthenticated_connection(address, within_s)
-            )
+            if protocol == "1.0":
+                connection = Amqp10Connection(address, _WITHIN_S)
+            else:
+                connection = open_unauthenticated_connection(address, _WITHIN_S)
         with watch.time_step(Step.OPEN):
             watch.exclude_time(connection.open("Warren: flow probe"))
         if isinstance(connection, Amqp10Connection):
             _probe_amqp_1_0(watch, connection, address, queue_type)
         else:
-            _probe_amqp_0_9_1(watch, connection, address, queue_type, within_s)
+            _probe_amqp_0_9_1(watch, connection, address, queue_type)
     except BrokerError as error:
         detail, remedy = error.detail, error.remedy
         if connection is not None and connection.blocked and error.kind is ErrorKind.TOO_SLOW:
@@ -235,9 +234,7 @@ def _probe_amqp_1_0(watch: _Stopwatch, connection: Amqp10Connection, address: Ad
         _release_lock(watch, connection, lock)
 
 
-def _probe_amqp_0_9_1(
-    watch: _Stopwatch, connection: Connection, address: Address, queue_type: str, within_s: float
-) -> None:
+def _probe_amqp_0_9_1(watch: _Stopwatch, connection: Connection, address: Address, queue_type: str) -> None:
     with watch.time_step(Step.CHANNEL):
         channel = connection.channel()
         channel.enable_confirms()
@@ -252,14 +249,14 @@ def _probe_amqp_0_9_1(
     with watch.time_step(Step.PUBLISH):
         channel.publish(EXCHANGE.encode(), queue, encode_properties(Properties(delivery_mode=2)), bytes(SIZE))
         connection.process_events()
-        _wait_until(connection, channel, lambda: not connection.has_pending_writes(), within_s)
+        _wait_until(connection, channel, lambda: not connection.has_pending_writes())
     with watch.time_step(Step.CONFIRM):
-        _wait_until(connection, channel, lambda: bool(channel.confirms), within_s)
+        _wait_until(connection, channel, lambda: bool(channel.confirms))
         if channel.returned or not channel.confirms.popleft().ok:
             raise _build_rejection_error()
     with watch.time_step(Step.DELIVER):
         channel.consume(queue)
-        _wait_until(connection, channel, lambda: bool(channel.deliveries), within_s)
+        _wait_until(connection, channel, lambda: bool(channel.deliveries))
     with watch.time_step(Step.ACKNOWLEDGE):
         channel.ack(channel.deliveries.popleft().tag)
         # RabbitMQ doesn't reply to an ack. The next reply on the channel proves that the ack was processed.
@@ -274,12 +271,12 @@ def _build_rejection_error() -> BrokerError:
     return UnreachableError(ErrorKind.SERVER_ERROR, "The broker rejected the message.", remedy)
 
 
-def _wait_until(connection: Connection, channel: Channel, came: Callable[[], bool], within_s: float) -> None:
-    end = clock.monotonic() + within_s
+def _wait_until(connection: Connection, channel: Channel, came: Callable[[], bool]) -> None:
+    end = clock.monotonic() + _WITHIN_S
     while not came():
         if channel.error is not None:
             raise channel.error
         left = end - clock.monotonic()
         if left <= 0:
-            raise build_reply_timeout_error(connection.where, within_s)
+            raise build_reply_timeout_error(connection.where, _WITHIN_S)
         connection.process_events(left)

@@ -50,7 +50,6 @@ class MissedBinding:
 
     exchange: str
     target: str
-    is_queue: bool
     binding: str
     why: str
 
@@ -106,7 +105,6 @@ def build_route(topology: Topology, journey: MessageTrace) -> Route:
             MissedBinding(
                 miss.exchange,
                 miss.place.name,
-                miss.place.is_queue,
                 words.describe_binding(miss.place, router.get_exchange_type(miss.exchange)),
                 miss.why,
             )
