@@ -86,11 +86,7 @@ def refresh_stored_topology(broker: Broker, vhost: str, *, only_if_missing: bool
     except BrokerError as error:
         logger.warning("Broker %s: could not fetch the topology of %r: %s", broker.pk, vhost, error)
         return
-    save_topology(broker.pk, vhost, topology)
-
-
-def save_topology(broker_id: int, vhost: str, topology: Topology) -> None:
-    _save(broker_id, vhost, _normalize(topology), topology.read_ms)
+    _save(broker.pk, vhost, _normalize(topology), topology.read_ms)
 
 
 def save_polled_topologies(broker_id: int, polled: PolledDefinitions, read_ms: int) -> None:

@@ -13,7 +13,6 @@ from django.views.decorators.http import require_GET, require_http_methods
 
 from brokers.cluster.probe.load.runs import LoadTestRun, list_load_test_jobs
 from brokers.cluster.probe.load.settings import LoadTestSettings
-from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role
 from dashboard.accounts.rights import Role, get_request_rights
@@ -45,7 +44,16 @@ def load_test_list(request: HttpRequest, broker_id: int) -> HttpResponse:
         initial = request.GET.dict()
     elif vhost := request.GET.get("vhost"):
         initial["vhost"] = vhost
-    return _render_load_test_list(request, broker, LoadTestForm(list_visible_vhosts(rights, broker), initial=initial))
+    form = LoadTestForm(list_visible_vhosts(rights, broker), initial=initial)
+    page = Paginator(list_load_test_jobs(broker).defer("progress"), _PAGE_SIZE).get_page(request.GET.get("page"))
+    context = {
+        "broker": broker,
+        "page": page,
+        "tests": [format_load_test_run(LoadTestRun(job)) for job in page],
+        "form": form,
+        "may_run": rights.has_role(Role.ADMINISTRATOR, broker.pk),
+    }
+    return render(request, "cluster/load_tests/list.html", context)
 
 
 @require_http_methods(["GET", "POST"])
@@ -112,19 +120,6 @@ def compare_load_tests(request: HttpRequest, broker_id: int) -> HttpResponse:
         "charts": build_comparison_charts(runs),
     }
     return render(request, "cluster/load_tests/compare.html", context)
-
-
-def _render_load_test_list(request: HttpRequest, broker: Broker, form: LoadTestForm) -> HttpResponse:
-    rights = get_request_rights(request)
-    page = Paginator(list_load_test_jobs(broker).defer("progress"), _PAGE_SIZE).get_page(request.GET.get("page"))
-    context = {
-        "broker": broker,
-        "page": page,
-        "tests": [format_load_test_run(LoadTestRun(job)) for job in page],
-        "form": form,
-        "may_run": rights.has_role(Role.ADMINISTRATOR, broker.pk),
-    }
-    return render(request, "cluster/load_tests/list.html", context)
 
 
 urlpatterns: list[URLPattern] = [

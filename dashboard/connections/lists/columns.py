@@ -34,11 +34,11 @@ def render_state_cell(line: ConnectionRowData) -> Cell:
     return Cell(text=f"{number:,} {word}" if line.has_multiple_connections else word.capitalize(), state=icon)
 
 
-def render_unacked_cell(unacked: float, limit: float, *, full: bool) -> Cell:
-    """Render the number of unacked messages next to the prefetch limit, such as `8 / 10`.
-
-    `limit` is 0 if there are no consumers, and infinite if prefetch is unlimited.
-    """
+def _render_unacked_cell(line: ConnectionRowData) -> Cell:
+    """Render the number of unacked messages next to the prefetch limit, such as `8 / 10`."""
+    if math.isnan(unacked := line.get_metric("unacked")):
+        return Cell(text=formats.UNKNOWN, unknown=line.explain_why_metric_is_unknown("unacked"))
+    limit = line.get_metric("room")
     if not limit:
         return Cell(text=formats.format_count(unacked) if unacked else "no consumers", zero=not unacked)
     if math.isinf(limit):
@@ -46,14 +46,8 @@ def render_unacked_cell(unacked: float, limit: float, *, full: bool) -> Cell:
     return Cell(
         text=f"{formats.format_count(unacked)} / {formats.format_count(limit)}",
         share=min(1.0, unacked / limit),
-        state="warning" if full else "",
+        state="warning" if any(member.is_full for member in line.members) else "",
     )
-
-
-def _render_connection_unacked_cell(line: ConnectionRowData) -> Cell:
-    if math.isnan(unacked := line.get_metric("unacked")):
-        return Cell(text=formats.UNKNOWN, unknown=line.explain_why_metric_is_unknown("unacked"))
-    return render_unacked_cell(unacked, line.get_metric("room"), full=any(member.is_full for member in line.members))
 
 
 def _render_channels_cell(line: ConnectionRowData) -> Cell:
@@ -176,7 +170,7 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionRowData], ...] = (
         says="Unacked messages and the total prefetch limit",
         order=lambda rows: rows.compute_sort_values(lambda line: line.get_metric("unacked")),
         falls=True,
-        cell=_render_connection_unacked_cell,
+        cell=_render_unacked_cell,
         value=lambda line: None if math.isnan(line.get_metric("unacked")) else line.get_metric("unacked"),
         kind=float | None,
     ),

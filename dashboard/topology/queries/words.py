@@ -10,16 +10,6 @@ from brokers.rabbitmq.routing.header_bindings import get_arguments_to_match, mus
 from brokers.rabbitmq.routing.simulation import Destination
 from brokers.topology.journey import DeadLetterStep, End
 
-_DEFAULT = "the default exchange"
-
-
-def format_exchange_name(name: str) -> str:
-    return name or _DEFAULT
-
-
-def format_routing_key(key: str) -> str:
-    return key or "(empty)"
-
 
 def describe_binding(place: Destination, exchange_type: str) -> str:
     """Describe a binding's routing key or header conditions. Empty if it matches every message."""
@@ -47,7 +37,9 @@ def describe_dead_letter_outcome(fate: DeadLetterStep, *, is_dead_letter: bool) 
     when = _describe_dead_letter_triggers(fate)
     if fate.end is End.DROPPED:
         return "", f"{when}, it is dropped because the queue has no dead-letter exchange."
-    via = f"{format_exchange_name(fate.exchange)} with the key {format_routing_key(fate.onward_key)}"
+    exchange = fate.exchange or "the default exchange"
+    key = fate.onward_key or "(empty)"
+    via = f"{exchange} with the key {key}"
     if fate.end is End.NO_EXCHANGE:
         return "critical", f"{when}, it is lost because the dead-letter exchange {fate.exchange} does not exist."
     if fate.end is End.NO_ROUTE:

@@ -10,7 +10,7 @@ from django.urls import reverse
 from brokers.core.units.plurals import pluralize
 from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries
-from dashboard.charts.plots.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
+from dashboard.charts.plots.figures import get_broker_chart_definitions, list_metrics_in_charts
 from dashboard.charts.queries.cards import (
     Charts,
     build_chart_cards,
@@ -23,18 +23,14 @@ from dashboard.core.cells import ChartPoints
 from dashboard.timeline.queries import Event
 
 
-def _list_chart_specs(facts: VisibleBrokerState) -> tuple[ChartDefinition, ...]:
-    """Return the charts to show. Users limited to some vhosts get no connections chart."""
-    return get_broker_chart_definitions(facts.kind)
-
-
 def build_broker_chart_target(facts: VisibleBrokerState) -> ChartTarget:
     """Return the objects and metrics to plot on a broker's charts.
 
     For a user who can see only some vhosts, the charts show the sum of those vhosts.
     """
     slots = (0,) if facts.sees_all_vhosts else tuple(facts.vhost_slots.tolist())
-    return ChartTarget(facts.id, facts.kind, slots, list_metrics_in_charts(_list_chart_specs(facts)))
+    metrics = list_metrics_in_charts(get_broker_chart_definitions(facts.kind))
+    return ChartTarget(facts.id, facts.kind, slots, metrics)
 
 
 def build_broker_charts(
@@ -45,7 +41,7 @@ def build_broker_charts(
     part = "" if facts.sees_all_vhosts else f" ({vhosts} {pluralize('vhost', vhosts)})"
     return build_chart_cards(
         build_broker_chart_target(facts),
-        _list_chart_specs(facts),
+        get_broker_chart_definitions(facts.kind),
         params,
         points_url=reverse("pages:cluster_points", args=[facts.id]),
         of=f"{facts.name}{part}",
@@ -59,13 +55,13 @@ def build_broker_charts(
 
 def read_broker_chart_points(facts: VisibleBrokerState, params: Mapping[str, str], now_ms: int) -> dict[str, object]:
     """Return the chart points for the requested time window as JSON data."""
-    return read_chart_points_for_window(
-        build_broker_chart_target(facts), _list_chart_specs(facts), params, now_ms, int(facts.cadence_s * 1000)
-    )
+    target, charts = build_broker_chart_target(facts), get_broker_chart_definitions(facts.kind)
+    return read_chart_points_for_window(target, charts, params, now_ms, int(facts.cadence_s * 1000))
 
 
 def read_live_broker_chart_points(
     facts: VisibleBrokerState, params: Mapping[str, str], now_ms: int
 ) -> dict[str, ChartPoints]:
     """Return a broker's chart points for a live subscription."""
-    return read_chart_points_for_live_update(build_broker_chart_target(facts), _list_chart_specs(facts), params, now_ms)
+    charts = get_broker_chart_definitions(facts.kind)
+    return read_chart_points_for_live_update(build_broker_chart_target(facts), charts, params, now_ms)

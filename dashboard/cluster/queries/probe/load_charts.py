@@ -1,6 +1,7 @@
 """Builds the charts of load test results."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from functools import partial
 
 from django.utils.text import slugify
 
@@ -17,31 +18,22 @@ Line = tuple[str, str, Points]
 
 def build_load_test_charts(run: LoadTestRun) -> list[StandaloneChart]:
     """Return a load test's charts. Each chart of client measurements is followed by one of broker metrics."""
-    throughput = _build_chart_lines(
-        run,
-        _get_client_metric_series,
-        ("Sent", "--s-publish", "sent"),
-        ("Received", "--s-deliver", "received"),
-        ("Confirmed", "--s-confirm", "confirmed"),
-    )
-    latency = _build_chart_lines(
-        run,
-        _get_client_metric_series,
-        ("Median", "--x-0", "p50_ms"),
-        ("p95", "--x-1", "p95_ms"),
-        ("p99", "--x-2", "p99_ms"),
-    )
-    rates = _build_chart_lines(
-        run,
-        _get_broker_metric_series,
-        ("Published", "--s-publish", "publish_rate"),
-        ("Delivered", "--s-deliver", "deliver_rate"),
-    )
-    depth = _build_chart_lines(
-        run, _get_broker_metric_series, ("Ready", "--s-ready", "ready"), ("Unacked", "--s-unacked", "unacked")
-    )
-    cpu = [("Busiest client", "--x-0", _get_client_metric_series(run, "client_cpu"))]
-    memory = [("All nodes", "--x-0", _get_broker_metric_series(run, "memory_used"))]
+    client = partial(_get_client_metric_series, run)
+    broker = partial(_get_broker_metric_series, run)
+    throughput = [
+        ("Sent", "--s-publish", client("sent")),
+        ("Received", "--s-deliver", client("received")),
+        ("Confirmed", "--s-confirm", client("confirmed")),
+    ]
+    latency = [
+        ("Median", "--x-0", client("p50_ms")),
+        ("p95", "--x-1", client("p95_ms")),
+        ("p99", "--x-2", client("p99_ms")),
+    ]
+    rates = [("Published", "--s-publish", broker("publish_rate")), ("Delivered", "--s-deliver", broker("deliver_rate"))]
+    depth = [("Ready", "--s-ready", broker("ready")), ("Unacked", "--s-unacked", broker("unacked"))]
+    cpu = [("Busiest client", "--x-0", client("client_cpu"))]
+    memory = [("All nodes", "--x-0", broker("memory_used"))]
     span_s = run.settings.seconds
     return [
         _build_chart("Throughput", "messages/s", Axis.FLOW, span_s, throughput),
@@ -56,28 +48,17 @@ def build_load_test_charts(run: LoadTestRun) -> list[StandaloneChart]:
 def build_comparison_charts(runs: Sequence[LoadTestRun]) -> list[StandaloneChart]:
     """Return throughput and latency charts with one line per load test."""
     span_s = max(run.settings.seconds for run in runs)
+
+    def build_lines(metric: str) -> list[Line]:
+        return [
+            (f"Test {run.number}", get_series_color(n), _get_client_metric_series(run, metric))
+            for n, run in enumerate(runs)
+        ]
+
     return [
-        _build_chart(
-            title,
-            unit,
-            axis,
-            span_s,
-            [
-                (f"Test {run.number}", get_series_color(n), _get_client_metric_series(run, name))
-                for n, run in enumerate(runs)
-            ],
-        )
-        for title, unit, axis, name in (
-            ("Received", "messages/s", Axis.FLOW, "received"),
-            ("Latency p99", "ms", Axis.MILLISECONDS, "p99_ms"),
-        )
+        _build_chart("Received", "messages/s", Axis.FLOW, span_s, build_lines("received")),
+        _build_chart("Latency p99", "ms", Axis.MILLISECONDS, span_s, build_lines("p99_ms")),
     ]
-
-
-def _build_chart_lines(
-    run: LoadTestRun, source: Callable[[LoadTestRun, str], Points], *lines: tuple[str, str, str]
-) -> list[Line]:
-    return [(label, style, source(run, name)) for label, style, name in lines]
 
 
 def _get_client_metric_series(run: LoadTestRun, name: str) -> Points:
