@@ -34,12 +34,12 @@ def apply_retention_plan(actor: Actor, plan: RetentionPlan, confirmed: str) -> R
         intent={
             "from": asdict(plan.stored),
             "to": asdict(plan.retention),
-            "deletes_bytes": _count_bytes_to_delete(plan),
+            "deletes_bytes": plan.deleted_bytes,
         },
     ) as done:
         set_retention(broker.pk, plan.retention)
         done.detail = (
-            f"{formats.format_size(_count_bytes_to_delete(plan))} of history will be deleted within an hour."
+            f"{formats.format_size(plan.deleted_bytes)} of history will be deleted within an hour."
             if plan.deletes_history
             else "No history will be deleted."
         )
@@ -52,7 +52,3 @@ def describe_history_loss(kept: ResolutionDiskUsage) -> str:
         f"{kept.field.label}: {formats.format_size(kept.deleted_bytes)} of history older than {kept.value:,} "
         f"{kept.field.unit} would be deleted."
     )
-
-
-def _count_bytes_to_delete(plan: RetentionPlan) -> int:
-    return sum(level.deleted_bytes for level in plan.resolutions_losing_history)

@@ -92,6 +92,10 @@ class RetentionPlan:
         return tuple(level for level in self.levels if level.deleted_bytes)
 
     @property
+    def deleted_bytes(self) -> int:
+        return sum(level.deleted_bytes for level in self.levels)
+
+    @property
     def deletes_history(self) -> bool:
         """Whether applying the new retention would delete any history."""
         return bool(self.resolutions_losing_history)

@@ -28,6 +28,7 @@ from dashboard.cluster.queries.probe.load_runs import (
 )
 from dashboard.cluster.queries.probe.page import list_visible_vhosts
 from dashboard.core.ids import parse_id
+from dashboard.core.responses import build_download_response
 
 _FIRST_LOAD = LoadTestSettings(rate=1000, window=200, prefetch=200)
 _PAGE_SIZE, _MOST_COMPARED = 50, 6
@@ -91,8 +92,7 @@ def load_test_detail(request: HttpRequest, broker_id: int, run_id: int) -> HttpR
             messages.warning(request, str(error))
         return redirect(request.path)
     if request.GET.get("format") == "csv":
-        headers = {"Content-Disposition": f'attachment; filename="load-test-{run.number}.csv"'}
-        return HttpResponse(export_load_test_as_csv(run), content_type="text/csv", headers=headers)
+        return build_download_response(export_load_test_as_csv(run), "text/csv", f"load-test-{run.number}.csv")
     context = {
         "broker": broker,
         "job": run.job,

@@ -56,7 +56,7 @@ def _build_context(broker: Broker, form: RetentionForm) -> dict[str, Any]:
             "used": formats.format_size(planned.used_bytes),
             "predicted": formats.format_size(planned.predicted_bytes),
             "changed": planned.retention != planned.stored,
-            "deleted": formats.format_size(sum(level.deleted_bytes for level in planned.resolutions_losing_history)),
+            "deleted": formats.format_size(planned.deleted_bytes),
         }
     return context
 

@@ -9,6 +9,7 @@ from typing import Final
 from django.db import transaction
 from django.http import Http404
 
+from brokers.core.text.wording import join_as_english_list
 from brokers.core.units.plurals import format_count_with_noun, format_message_count
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job
@@ -324,4 +325,4 @@ def _describe_objects(steps: Sequence[Step]) -> str:
         f"{noun} {first[noun]}" if count == 1 else format_count_with_noun(count, noun).replace("policys", "policies")
         for noun, count in Counter(nouns).items()
     ]
-    return " and ".join(filter(None, (", ".join(parts[:-1]), parts[-1])))
+    return join_as_english_list(parts)

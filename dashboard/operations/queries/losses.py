@@ -168,7 +168,7 @@ def _count_delayed_messages_in_exchange(counter: QueueCounter, vhost: str, name:
     if exchange is not None and exchange.get("type") == "x-delayed-message":
         held, detail = exchange.get("messages_delayed"), "Delayed messages that the exchange holds."
         # The plugin counts messages only on the node that responds.
-        if counter.is_cluster():
+        if counter.is_cluster:
             held, detail = None, f"{detail} RabbitMQ can't count them across a cluster."
         yield Loss(counter.broker.name, vhost, name, held, detail=detail, kind="exchange")
 

@@ -8,7 +8,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final, Self
 
 import msgspec
@@ -73,7 +73,6 @@ class QueueCounter:
         self.calls = OperationCalls(get_management_user_client(broker))
         self._patient, self._began = patient, clock.monotonic()
         self._lists: dict[tuple[str, str], tuple[float, Any]] = {}
-        self._is_cluster: bool | None = None
         self._owners: dict[tuple[str, str], str] = {}
         self._connection: Connection | None = None
         self._channel: Channel | None = None
@@ -119,14 +118,13 @@ class QueueCounter:
             if (queue := listed.get(name) or self.fetch_queue(vhost, name)) is not None:
                 yield queue
 
+    @cached_property
     def is_cluster(self) -> bool:
-        """Return whether the broker has several nodes, assuming that it does if Warren may not list them."""
-        if self._is_cluster is None:
-            try:
-                self._is_cluster = len(self.call_api_as_monitoring_user("nodes", columns="name") or ()) != 1
-            except ForbiddenError, UnauthorizedError:
-                self._is_cluster = True
-        return self._is_cluster
+        """Whether the broker has several nodes, assuming that it does if Warren may not list them."""
+        try:
+            return len(self.call_api_as_monitoring_user("nodes", columns="name") or ()) != 1
+        except ForbiddenError, UnauthorizedError:
+            return True
 
     def get_statistics(self, vhost: str) -> dict[str, Record]:
         """Return the statistics of a vhost's queues, keyed by queue name."""
@@ -243,7 +241,7 @@ class QueueCounter:
             return not must_be_new and ready in {None, totals.get("messages_ready")}
 
         # Only the leader's node has totals. Every other node returns 0.
-        if not queue.get("messages") and self.is_cluster():
+        if not queue.get("messages") and self.is_cluster:
             has_waited = self.wait_until(lambda: is_current(self.get_statistics(vhost).get(name, {})))
             return self.get_statistics(vhost).get(name, {}), has_waited
         if not is_current(queue) and self._sleep_until(self._began + STATISTICS_INTERVAL_S):

@@ -1,10 +1,10 @@
 """Describes bindings and dead-letter outcomes for the topology page."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from brokers.core.text import formats
-from brokers.core.text.wording import join_names
+from brokers.core.text.wording import join_as_english_list, join_names
 from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.rabbitmq.routing.header_bindings import get_arguments_to_match, must_match_all_headers
 from brokers.rabbitmq.routing.simulation import Destination
@@ -62,11 +62,7 @@ def _describe_dead_letter_triggers(fate: DeadLetterStep) -> str:
         ways.append("exceeds the delivery limit")
     if Reason.MAXLEN in fate.reasons:
         ways.append("is pushed out by the length limit")
-    return f"If a message in {fate.queue} {_join_with_or(ways)}"
-
-
-def _join_with_or(ways: Sequence[str]) -> str:
-    return ways[0] if len(ways) == 1 else f"{', '.join(ways[:-1])} or {ways[-1]}"
+    return f"If a message in {fate.queue} {join_as_english_list(ways, 'or')}"
 
 
 def _format_duration(ms: int) -> str:

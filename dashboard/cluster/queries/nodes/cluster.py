@@ -4,6 +4,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from brokers.access.state import get_management_api
 from brokers.cluster.restart_check import CATCH_UP_MS, RestartCheck, check_restarts
 from brokers.core import clock
 from brokers.core.text import formats
@@ -14,7 +15,7 @@ from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.cluster import HEALTH_CHECKS, AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
 from brokers.rabbitmq.management.structs import FeatureFlag, Listener, Node
-from brokers.registry.connections import get_http_clients, get_management_user_client
+from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from brokers.status.loss_evidence import REJOINS
 
@@ -108,8 +109,7 @@ def _fetch_flags_and_deprecated_features(broker: Broker) -> Features:
 
     This uses the management user's credentials, because some RabbitMQ versions list features only for administrators.
     """
-    client = get_management_user_client(broker)
-    api = Management(client.endpoint, client=client)
+    api = get_management_api(broker)
     try:
         flags, deprecated = api.list_feature_flags(), api.list_deprecated_features_in_use()
     except ResponseError as error:
