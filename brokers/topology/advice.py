@@ -100,13 +100,9 @@ def _iter_ineffective_argument_advice(topology: Topology) -> Iterator[AdviceItem
     queues_by_reason: dict[tuple[str, str], list[str]] = {}
     for name, queue in sorted(topology.queues.items()):
         if queue.declared_arguments:
+            policy = topology.get_effective_policy(queue)
             for setting in get_effective_settings(
-                queue.declared_arguments,
-                None,
-                None,
-                queue.type,
-                topology.version,
-                reported=topology.get_effective_policy(queue),
+                queue.declared_arguments, None, None, queue.type, topology.version, reported=policy
             ):
                 if setting.remark and setting.source == ARGUMENT:
                     queues_by_reason.setdefault((f"x-{setting.name}", setting.remark), []).append(name)

@@ -79,6 +79,5 @@ def _add_channel_stats_to_client(client: Client, channel: ChannelInfo) -> None:
     by_exchange = [(entry.exchange.name, entry.stats) for entry in channel.publishes or ()]
     for exchange, stats in by_exchange or ((None, channel.stats),):
         if stats.publish:
-            client.publishes[exchange] = client.publishes.get(exchange, 0) + (
-                get_current_rate(stats.publish_details) or 0
-            )
+            rate = get_current_rate(stats.publish_details) or 0
+            client.publishes[exchange] = client.publishes.get(exchange, 0) + rate

@@ -56,10 +56,8 @@ def _detect_retry_setups_from_routing(topology: Topology, waiting: Set[str]) -> 
     Delay queues belong to the same setup if they have the same dead-letter exchange and routing key. An exchange
     belongs to a setup if it routes only to that setup's delay queues.
     """
-    way_back = {
-        name: (topology.dead_letter_settings_by_queue[name].exchange, topology.dead_letter_settings_by_queue[name].key)
-        for name in sorted(waiting)
-    }
+    settings = topology.dead_letter_settings_by_queue
+    way_back = {name: (settings[name].exchange, settings[name].key) for name in sorted(waiting)}
     parts: dict[object, tuple[list[str], list[str]]] = {way: ([], []) for way in way_back.values()}
     for name, way in way_back.items():
         parts[way][1].append(name)

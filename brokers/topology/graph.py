@@ -104,13 +104,8 @@ def get_cached_graph(
     An open page requests the graph every 5 seconds.
     """
     ends = [(link.name, link.begins, link.ends, link.source_uri, link.target_uri) for link in shovels]
-    key = (
-        around,
-        open_groups,
-        ends,
-        overrides,
-        [(client.name, set(client.publishes), client.queues) for client in clients],
-    )
+    client_routes = [(client.name, set(client.publishes), client.queues) for client in clients]
+    key = (around, open_groups, ends, overrides, client_routes)
     last_key, graph = topology.memo.get("graph", (None, None))
     if last_key != key or not isinstance(graph, Graph):
         graph = build_graph(topology, around, open_groups, shovels=shovels, clients=clients, overrides=overrides)

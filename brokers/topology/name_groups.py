@@ -67,9 +67,8 @@ def _split_names_by_longer_prefix(prefix: str, members: list[str]) -> dict[str, 
         parts: dict[str, list[str]] = {}
         for name in members:
             boundary = _BOUNDARY.search(name, len(prefix) + 1) if len(name) > len(prefix) + 1 else None
-            parts.setdefault(
-                name[: boundary.end() if boundary and boundary.end() > len(prefix) else len(name)], []
-            ).append(name)
+            end = boundary.end() if boundary and boundary.end() > len(prefix) else len(name)
+            parts.setdefault(name[:end], []).append(name)
         if len(parts) > 1 or len(members) == 1:
             return parts
         [(prefix, _)] = parts.items()

@@ -53,13 +53,11 @@ def set_up_delayed_retries(actor: Actor, broker: Broker, retry: RetryPlan) -> Op
 
 def _describe_undo(retry: RetryPlan) -> str:
     """Describe what undoing a retry setup does to rejected messages, and which queues and exchanges remain."""
+    kept = _describe_objects_left_after_undo(retry)
     if not retry.would_drop_rejected_messages_if_undone:
-        return _describe_objects_left_after_undo(retry)
+        return kept
     dropped = f"{retry.queue} has no dead-letter exchange, so rejected messages are dropped from now on"
-    return (
-        f"{dropped}, including those that are waiting for a retry and fail again. "
-        f"{_describe_objects_left_after_undo(retry)}"
-    )
+    return f"{dropped}, including those that are waiting for a retry and fail again. {kept}"
 
 
 def _describe_objects_left_after_undo(retry: RetryPlan) -> str:

@@ -38,32 +38,20 @@ def probe_broker(broker: Broker, request: ProbeSettings, *, manual: bool = False
     try:
         addresses, down = find_listeners_to_probe(broker, request.vhost, tls=request.tls)
     except BrokerError as error:
-        result = replace(
-            _build_connection_failure_result(error.detail, error.remedy), not_set_up=flow.is_setup_error(error)
-        )
+        result = _build_connection_failure_result(error.detail, error.remedy)
+        result = replace(result, not_set_up=flow.is_setup_error(error))
         rows = [_build_probe_result_row(broker, at_ms, request, "", result)]
     else:
         remedy = "Start the node or check its network connection. Check its log for the cause."
-        rows = [
-            _build_probe_result_row(
-                broker,
-                at_ms,
-                request,
-                node,
-                _build_connection_failure_result(f"The cluster reports {node} as down.", remedy),
-            )
-            for node in down
-        ]
+        rows = []
+        for node in down:
+            result = _build_connection_failure_result(f"The cluster reports {node} as down.", remedy)
+            rows.append(_build_probe_result_row(broker, at_ms, request, node, result))
         with ThreadPoolExecutor(_AT_ONCE, thread_name_prefix="probe") as pool:
-            rounds = pool.map(
-                lambda address: flow.run_probe(address, request.queue_type, protocol=request.protocol), addresses
-            )
-        rows += [
-            _build_probe_result_row(
-                broker, at_ms, replace(request, tls=address.tls is not None), address.host_and_port, result
-            )
-            for address, result in zip(addresses, rounds, strict=True)
-        ]
+            rounds = pool.map(lambda address: flow.run_probe(address, request.queue_type, request.protocol), addresses)
+        for address, result in zip(addresses, rounds, strict=True):
+            used = replace(request, tls=address.tls is not None)
+            rows.append(_build_probe_result_row(broker, at_ms, used, address.host_and_port, result))
     for row in rows:
         row.manual = manual
     # Insert all rows together, so that a poll never sees only the nodes that passed.

@@ -78,12 +78,10 @@ def _check_nodes(inventory: Inventory) -> _Matches:
     newest = max((parse_major_minor_version(node.version) for node in inventory.nodes), default=())
     uses_khepri = any(flag.name == "khepri_db" and flag.state == "enabled" for flag in inventory.flags)
     for node in inventory.nodes:
+        is_outdated = () < parse_major_minor_version(node.version) < newest
         matches = (
             (changes.NODE_UNHEALTHY, _describe_node_problems(node)),
-            (
-                changes.MIXED_VERSIONS,
-                () < parse_major_minor_version(node.version) < newest and f"RabbitMQ {node.version}",
-            ),
+            (changes.MIXED_VERSIONS, is_outdated and f"RabbitMQ {node.version}"),
             (changes.RAM_NODE, node.type == "ram" and "RAM node"),
             (changes.TWO_NODES, len(inventory.nodes) == 2 and not uses_khepri and "One of two nodes"),
         )
@@ -216,10 +214,8 @@ def _check_routing(inventory: Inventory) -> _Matches:
     topics = {(exchange.vhost, exchange.name) for exchange in inventory.exchanges if exchange.type == "topic"}
     for exchange in inventory.exchanges:
         if exchange.type == "x-delayed-message":
-            yield (
-                changes.DELAYED_EXCHANGE,
-                AffectedObject(AffectedKind.EXCHANGE, exchange.vhost, exchange.name, exchange.type),
-            )
+            affected = AffectedObject(AffectedKind.EXCHANGE, exchange.vhost, exchange.name, exchange.type)
+            yield changes.DELAYED_EXCHANGE, affected
     for binding in inventory.bindings:
         if (binding.vhost, binding.source) in topics and binding.routing_key.split(".").count("#") > _MAX_WILDCARDS:
             detail = f"Key “{binding.routing_key}” to {binding.destination_type} “{binding.destination}”"

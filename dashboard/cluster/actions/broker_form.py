@@ -150,9 +150,8 @@ def explain_why_secret_is_required(before: BrokerInput, after: BrokerInput, name
         return "Warren doesn't send saved credentials to a different AMQP URL."
     if name == "oauth_client_secret" and after.oauth_url != before.oauth_url:
         return "Warren doesn't send saved credentials to a different token URL."
-    if name == "oauth_client_secret" and _get_oauth_scopes_and_parameters(after) != _get_oauth_scopes_and_parameters(
-        before
-    ):
+    has_same_audience = _get_oauth_scopes_and_parameters(after) == _get_oauth_scopes_and_parameters(before)
+    if name == "oauth_client_secret" and not has_same_audience:
         # These settings select the token's audience, so the broker could receive a token for another service.
         return "Warren doesn't use saved credentials after the scope or the extra parameters change."
     if before.verify_tls and not after.verify_tls:

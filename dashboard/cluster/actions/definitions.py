@@ -82,11 +82,9 @@ def load_backup(actor: Actor, broker: Broker, backup_id: int | None) -> dict[str
 
 def fetch_broker_definitions(broker: Broker, vhost: str) -> dict[str, Any]:
     """Return a broker's definitions without a permission check. Raises BrokerError."""
-    return (
-        export_definitions(get_management_user_client(broker), vhost)
-        if vhost
-        else definition_backups.export_broker_definitions(broker)
-    )
+    if vhost:
+        return export_definitions(get_management_user_client(broker), vhost)
+    return definition_backups.export_broker_definitions(broker)
 
 
 def fetch_definitions_for_comparison(broker: Broker, vhost: str, *, parameters: bool = True) -> Target:

@@ -44,9 +44,8 @@ def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any
     If you can see only some of a broker's vhosts, its metrics cover only those vhosts, and `whole` is false.
     """
     brokers = list_broker_states(get_api_rights(request), clock.now_ms())
-    return build_page(
-        request, query, [serialize_broker_summary(facts) for facts in brokers[query.page_slice]], len(brokers)
-    )
+    items = [serialize_broker_summary(facts) for facts in brokers[query.page_slice]]
+    return build_page(request, query, items, len(brokers))
 
 
 @router.post("/brokers", operation_id="add_broker", response={201: BrokerFull}, summary="Add a broker")
@@ -120,9 +119,8 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
     broker = get_broker_or_404(person, broker_id)
     require_role(person, Role.ADMINISTRATOR)
     if query.dry_run:
-        return Status(
-            HTTPStatus.OK, Previewed(preview=PreviewOut.from_preview(user, acting.preview_removal(user, broker)))
-        )
+        preview = PreviewOut.from_preview(user, acting.preview_removal(user, broker))
+        return Status(HTTPStatus.OK, Previewed(preview=preview))
     if query.name.strip() != broker.name.strip():
         detail = (
             "The name does not match the broker's name."

@@ -50,12 +50,9 @@ _FILE_BODY: Final = {
 )
 def export_definitions(request: HttpRequest, broker_id: int, query: Query[DefinitionsScope]) -> HttpResponse:
     """Return a definitions file that RabbitMQ can import. Requires the administrator role."""
+    broker = get_broker_or_404(get_api_rights(request), broker_id)
     try:
-        return build_json_response(
-            acting.get_definitions(
-                get_api_actor(request), get_broker_or_404(get_api_rights(request), broker_id), query.vhost
-            )
-        )
+        return build_json_response(acting.get_definitions(get_api_actor(request), broker, query.vhost))
     except ActionRefusedError as error:
         raise ProblemError(404 if isinstance(error.__cause__, NotFoundError) else 503, str(error)) from error
 
@@ -96,9 +93,8 @@ def import_definitions(
     selected = importing.select_changes_to_import_by_default(comparison, delete_extra=query.delete_extra)
     response = DefinitionsImport(diff=DefinitionsDiff.from_comparison(comparison), preview=None, result=None)
     if query.dry_run:
-        response.preview = PreviewOut.from_preview(
-            caller, importing.preview_import(caller, broker, query.vhost, selected)
-        )
+        preview = importing.preview_import(caller, broker, query.vhost, selected)
+        response.preview = PreviewOut.from_preview(caller, preview)
         return Status(HTTPStatus.OK, response)
     outcome = importing.start_import(caller, broker, query.vhost, selected, query.to_consent())
     response.result = ImportStatus.from_outcome(outcome)
@@ -113,11 +109,8 @@ def import_definitions(
 )
 def get_definitions_import(request: HttpRequest, broker_id: int, job_id: int) -> ImportStatus:
     """Return the status of an import that runs as a background job. Requires the administrator role."""
-    return ImportStatus.from_outcome(
-        importing.get_import_job_or_404(
-            get_api_actor(request), get_broker_or_404(get_api_rights(request), broker_id), job_id
-        )
-    )
+    broker = get_broker_or_404(get_api_rights(request), broker_id)
+    return ImportStatus.from_outcome(importing.get_import_job_or_404(get_api_actor(request), broker, job_id))
 
 
 def _compare_uploaded_definitions(request: HttpRequest, broker: Broker, query: DefinitionsDiffQuery) -> Comparison:

@@ -99,14 +99,10 @@ def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> S
 @router.get(_PATH, operation_id="list_load_tests", response=Page[LoadTest], summary="List load tests")
 def list_load_tests(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) -> dict[str, Any]:
     """List a broker's load tests, newest first. Requires the viewer role on the whole broker."""
-    jobs = list(
-        list_load_test_jobs(get_broker_and_require_role(get_api_rights(request), broker_id, Role.VIEWER)).defer(
-            "progress"
-        )
-    )
-    return build_page(
-        request, query, [_serialize_load_test(LoadTestRun(job)) for job in jobs[query.page_slice]], len(jobs)
-    )
+    broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.VIEWER)
+    jobs = list(list_load_test_jobs(broker).defer("progress"))
+    items = [_serialize_load_test(LoadTestRun(job)) for job in jobs[query.page_slice]]
+    return build_page(request, query, items, len(jobs))
 
 
 @router.get(_PATH + "/{run_id}", operation_id="get_load_test", response=LoadTestFull, summary="Get a load test")

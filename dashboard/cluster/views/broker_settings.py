@@ -109,13 +109,11 @@ def edit_broker(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_POST
 def check_broker_connection(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """Test the connection step by step with the entered settings, without saving them."""
-    broker = (
-        get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
-        if broker_id is not None
-        else None
-    )
-    if broker is None:
+    broker = None
+    if broker_id is None:
         require_role(get_request_rights(request), Role.ADMINISTRATOR)
+    else:
+        broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     stored = acting.load_settings(broker)[0] if broker else None
     form = BrokerForm(request.POST, stored, broker_id)
     # A name is not needed to connect.

@@ -126,11 +126,9 @@ def _handle_post(
         "importable": not two_files and any(difference.can_apply for difference in comparison.differences),
         "undo": describe_what_undo_restores(comparison.differences),
     }
-    return (
-        _import_selected_definitions(request, actor, broker, vhost, comparison)
-        if "import" in request.POST and not two_files
-        else None
-    )
+    if "import" in request.POST and not two_files:
+        return _import_selected_definitions(request, actor, broker, vhost, comparison)
+    return None
 
 
 def _import_selected_definitions(
@@ -169,17 +167,13 @@ def _build_diff_sections(
         Status.CHANGED: ("Changed", f"Different {where}"),
         Status.EXTRA: (f"Only {where}", "Kept unless you select them. Selected objects are deleted."),
     }
-    return [
-        (
-            status,
-            texts[status][0],
-            "" if two_files else texts[status][1],
-            len(comparison.filter_by_status(status)),
-            rows,
-        )
-        for status, rows in group_rows_by_status(comparison).items()
-        if rows
-    ]
+    sections = []
+    for status, rows in group_rows_by_status(comparison).items():
+        if rows:
+            title, hint = texts[status]
+            count = len(comparison.filter_by_status(status))
+            sections.append((status, title, "" if two_files else hint, count, rows))
+    return sections
 
 
 def _load_definitions_to_compare(request: HttpRequest, actor: Actor, broker: Broker, vhost: str) -> dict[str, Any]:
@@ -234,9 +228,8 @@ def export_definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
     if backup is None:
         name = _build_file_name(broker.name, request.GET.get("vhost", ""), clock.now())
     else:
-        name = _build_file_name(
-            broker.name, "", DefinitionsCopy.objects.defer("sealed").get(pk=_parse_id(backup)).created_at
-        )
+        created_at = DefinitionsCopy.objects.defer("sealed").get(pk=_parse_id(backup)).created_at
+        name = _build_file_name(broker.name, "", created_at)
     return build_download_response(json.dumps(document, indent=2, ensure_ascii=False), "application/json", name)
 
 

@@ -126,11 +126,9 @@ class ConnectionRows:
                 paused = facts.condition is Condition.PAUSED
                 details.append(f"Polling is paused for {facts.name}." if paused else f"Loading from {facts.name}…")
             elif reading.problem:
-                why = (
-                    f"{reading.problem} {reading.remedy}".strip()
-                    if facts.sees_all_vhosts
-                    else "Connections are currently unavailable."
-                )
+                why = "Connections are currently unavailable."
+                if facts.sees_all_vhosts:
+                    why = f"{reading.problem} {reading.remedy}".strip()
                 details.append(f"{facts.name}: {why}")
         return " ".join(details)
 

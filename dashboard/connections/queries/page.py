@@ -60,11 +60,9 @@ def build_connection_tiles(connection: ClientConnection) -> tuple[Tile, ...]:
     """Return stat tiles with the totals of a connection's channels, if its protocol reports them."""
     if math.isnan(connection.channels):
         return ()
-    limit = (
-        "No prefetch limit"
-        if math.isinf(connection.room)
-        else f"Prefetch limit {formats.format_count(connection.room)}"
-    )
+    limit = "No prefetch limit"
+    if not math.isinf(connection.room):
+        limit = f"Prefetch limit {formats.format_count(connection.room)}"
     return (
         Tile(
             "Channels",
@@ -95,11 +93,9 @@ def fetch_connection_page(broker: Broker, connection: ClientConnection, *, sees_
     except BrokerError as error:
         return ConnectionPage(problem=error.detail if sees_all_vhosts else f"The request to {broker.name} failed.")
     rows = tuple(_build_channel_row(channel) for channel in channels if channel)
-    hosts = (
-        [("Client address", f"{connection.host}:{connection.port}"), ("Node", connection.node)]
-        if sees_all_vhosts
-        else []
-    )
+    hosts: list[tuple[str, str]] = []
+    if sees_all_vhosts:
+        hosts = [("Client address", f"{connection.host}:{connection.port}"), ("Node", connection.node)]
     return ConnectionPage(rows, len(listed), (*hosts, *_list_connection_details(response, connection)))
 
 

@@ -198,9 +198,8 @@ def _audit_only_on_failure(actor: Actor, broker: Broker, operation: Operation, s
 
 
 def _build_step(actor: Actor, operation: Operation, entered: Mapping[str, Any]) -> Step:
-    return Step(
-        operation.name, add_default_close_reason(actor, validate_operation_input(Step(operation.name, dict(entered))))
-    )
+    values = validate_operation_input(Step(operation.name, dict(entered)))
+    return Step(operation.name, add_default_close_reason(actor, values))
 
 
 def _build_bare_preview(broker: Broker, step: Step, change: Change, losses: tuple[Loss, ...]) -> Preview:
@@ -234,11 +233,9 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     drops_messages = any(not loss.is_route for loss in counted.losses)
     if operation.kind in {"policy", "operator_policy"}:
         counted = replace(counted, notes=(*notes, *describe_policy_caveats(change, drops_messages=drops_messages)))
-    undo = (
-        describe_whether_undo_is_possible(operation, plan)
-        if operation.is_delete or operation.lasting or plan.steps
-        else ""
-    )
+    undo = ""
+    if operation.is_delete or operation.lasting or plan.steps:
+        undo = describe_whether_undo_is_possible(operation, plan)
     if drops_messages and counted.lost_message_count != 0 and plan.steps and not operation.loses_messages:
         undo = f"Undo restores the {operation.kind.replace('_', ' ')} settings, but not the messages."
     # A connection's name is two addresses and an arrow, which nobody can type.

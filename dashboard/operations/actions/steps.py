@@ -183,15 +183,14 @@ class StepRunner:
         return row
 
     def _record_changes_in_audit_log(self, change: Change, row: AuditStep) -> None:
+        before: dict[str, Any] | None
+        after: dict[str, Any] | None
         if change.operation.name == "queue.purge":
             purged = "unknown" if row.deleted_messages is None else row.deleted_messages
-            AuditedAction(self.entry_id).record_change(
-                {"ready_messages": purged}, {"ready_messages": 0}, change.object_display_name
-            )
+            before, after = {"ready_messages": purged}, {"ready_messages": 0}
         else:
-            AuditedAction(self.entry_id).record_change(
-                *_get_settings_before_and_after(change), change.object_display_name
-            )
+            before, after = _get_settings_before_and_after(change)
+        AuditedAction(self.entry_id).record_change(before, after, change.object_display_name)
 
     def _fetch_object_state_hash(self, step: Step) -> str:
         return "" if OPERATIONS[step.operation].kind in _UNCHANGEABLE else self.calls.fetch_object_hash(step)

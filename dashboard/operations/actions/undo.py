@@ -4,6 +4,7 @@ import json
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from django.db import transaction
@@ -79,27 +80,16 @@ def undo_audit_entry(
         # The subject of a bulk action or an import is only a count.
         named = {key: entry.intent[key] for key in ("names", "steps") if key in entry.intent}
         intent = {"undoes": entry.pk, **named, **allowance.to_audit_log_details()}
-        with audit_operation(
-            actor,
-            broker,
-            f"{entry.action}.undo",
-            _find_most_privileged_operation(steps),
-            _get_entry_vhost_and_name(entry),
-            **intent,
-        ) as done:
+        operation, place = _find_most_privileged_operation(steps), _get_entry_vhost_and_name(entry)
+        with audit_operation(actor, broker, f"{entry.action}.undo", operation, place, **intent) as done:
             if in_job and len(steps) > step_report.AT_ONCE:
                 with transaction.atomic():
                     job = _create_undo_job(actor, broker, entry, steps, allowance)
                     done.hand_over_to_background_job(job)
                 return job
             report, runner = OperationTotals(len(steps)), StepRunner(broker, done.entry_id, allowance, counter)
-            run_steps(
-                runner,
-                steps,
-                report,
-                lambda error: failures.explain_broker_error(actor.rights, broker, error),
-                with_undo=False,
-            )
+            explain = partial(failures.explain_broker_error, actor.rights, broker)
+            run_steps(runner, steps, report, explain, with_undo=False)
             done.detail = " ".join((_describe_undo_result(entry, steps, report), *runner.notes))
             if not report.has_fully_succeeded:
                 raise ActionRefusedError(done.detail)
@@ -139,13 +129,8 @@ def _load_undoable_entry(actor: Actor, broker: Broker, entry_id: int) -> tuple[A
     undo_steps = _load_undo_steps(entry)
     if not undo_steps:
         raise ActionRefusedError(f"There is nothing to undo. Undo is available for {RETENTION.days} days.")
-    require_permission(
-        actor,
-        broker,
-        f"{entry.action}.undo",
-        _find_most_privileged_operation([u.step for u in undo_steps]),
-        _get_entry_vhost_and_name(entry),
-    )
+    operation = _find_most_privileged_operation([undo_step.step for undo_step in undo_steps])
+    require_permission(actor, broker, f"{entry.action}.undo", operation, _get_entry_vhost_and_name(entry))
     if audit_queries.find_undone_entry_ids([entry.pk]):
         raise ActionRefusedError("This was already undone.")
     return entry, undo_steps
@@ -279,12 +264,8 @@ def _create_undo_job(
 def _describe_undo_result(entry: AuditEntry, steps: Sequence[Step], report: OperationTotals) -> str:
     if not report.has_fully_succeeded:
         done = report.states[State.DONE] + report.states[State.GONE]
-        return " ".join(
-            (
-                f"Undo is incomplete: {done:,} of {format_count_with_noun(len(steps), 'step')} done.",
-                *report.describe_step_outcomes(),
-            )
-        )
+        summary = f"Undo is incomplete: {done:,} of {format_count_with_noun(len(steps), 'step')} done."
+        return " ".join((summary, *report.describe_step_outcomes()))
     details = []
     for verb, deletes in (("Restored", False), ("Removed", True)):
         own = [step for step in steps if OPERATIONS[step.operation].is_delete == deletes]
@@ -315,10 +296,8 @@ def _describe_objects(steps: Sequence[Step]) -> str:
     if bindings and len(others) == 1 and OPERATIONS[others[0].operation].kind in {"queue", "exchange"}:
         name = others[0].values["name"]
         if all(name in {step.values["source"], step.values["destination"]} for step in bindings):
-            return (
-                f"{name} and its "
-                f"{'binding' if len(bindings) == 1 else format_count_with_noun(len(bindings), 'binding')}"
-            )
+            counted = "binding" if len(bindings) == 1 else format_count_with_noun(len(bindings), "binding")
+            return f"{name} and its {counted}"
     nouns = [OPERATIONS[step.operation].kind.replace("_", " ") for step in steps]
     first = {noun: describe_changed_object(step.values) for noun, step in zip(nouns, steps, strict=True)}
     parts = [

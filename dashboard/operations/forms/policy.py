@@ -166,8 +166,6 @@ def policy_to_form_values(policy: Policy) -> dict[str, Any]:
 
 def compute_policy_digest(policy: Policy | None) -> str:
     """Return a hash of a policy for detecting changes, or "" if `policy` is None."""
-    return (
-        ""
-        if policy is None
-        else hashlib.sha256(json.dumps(policy_to_form_values(policy), sort_keys=True).encode()).hexdigest()
-    )
+    if policy is None:
+        return ""
+    return hashlib.sha256(json.dumps(policy_to_form_values(policy), sort_keys=True).encode()).hexdigest()

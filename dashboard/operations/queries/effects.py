@@ -60,10 +60,8 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
         yield f"{format_count_with_noun(count, 'replica')} will be deleted."
     if kind in {"policy", "operator_policy"}:
         queues = calls.fetch_json("queues", values["vhost"], columns=f"name,{kind}") or ()
-        yield (
-            "This policy applies to "
-            f"{format_count_with_noun(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
-        )
+        count = sum(queue.get(kind) == values["name"] for queue in queues)
+        yield f"This policy applies to {format_count_with_noun(count, 'queue')}."
     if kind in {"policy", "operator_policy"} and is_limit_policy(values["name"]):
         yield "If this restores the queue’s delivery limit, Warren may have to stop following the queue."
     if kind == "exchange" and is_replay_exchange(values["name"]):

@@ -132,11 +132,9 @@ class Arrivals:
         counts = f"{ready:,} ready and {inflow.count:,} new"
         if "max-length-bytes" in limits:
             most = limits["max-length-bytes"]
-            room = (
-                most
-                - inflow.body_bytes
-                - (inflow.property_bytes if counts_properties(queue.type, self._version) else 0)
-            )
+            room = most - inflow.body_bytes
+            if counts_properties(queue.type, self._version):
+                room -= inflow.property_bytes
             if room < 0 or not self._fits(queue, room):
                 detail = (
                     f"{counts} can exceed the max-length-bytes of {most:,}, so the queue drops its oldest messages."

@@ -22,10 +22,8 @@ _OWN_HOST: Final = re.compile(r"((localhost|127\.0\.0\.1)(:567[12])?)?")
 
 def count_messages_lost_by_starting_shovel(counter: QueueCounter, step: Step) -> Iterator[Loss]:
     """Yield what the target queues would drop if this step starts a shovel. Raises BrokerError."""
-    if step.operation != "shovel.declare" and (step.operation, step.values.get("component")) != (
-        "parameter.set",
-        "shovel",
-    ):
+    sets_shovel_parameter = step.operation == "parameter.set" and step.values.get("component") == "shovel"
+    if step.operation != "shovel.declare" and not sets_shovel_parameter:
         return
     shovel = (counter.calls.prepare_change(step).body if step.body is None else step.body).get("value")
     if not isinstance(shovel, dict) or (vhost := _parse_local_vhost(counter.broker, shovel.get("dest-uri"))) is None:

@@ -82,11 +82,8 @@ def _add_vhost_side_effects(effects: SideEffects, calls: OperationCalls, vhost: 
             effects.unrestorable.append(f"binding {_format_binding(row)}")
         source = row["source"]
         outgoing[source] -= 1
-        if (
-            not outgoing[source]
-            and exchanges.get(source, {}).get("auto_delete")
-            and ("exchange", source) not in deleted
-        ):
+        is_auto_delete = exchanges.get(source, {}).get("auto_delete")
+        if not outgoing[source] and is_auto_delete and ("exchange", source) not in deleted:
             deleted.add(("exchange", source))
             effects.exchanges.append(source)
             pending += attached["exchange", source]

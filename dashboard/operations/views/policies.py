@@ -62,11 +62,9 @@ def policy_list(request: HttpRequest, broker_id: int) -> HttpResponse:
 
     def can_create(kind: str) -> bool:
         operation = OPERATIONS[f"{kind}.set"]
-        return (
-            can_run_operation(rights, operation, broker.pk, vhost)
-            if vhost
-            else bool(list_allowed_vhosts(rights, broker.pk, operation))
-        )
+        if vhost:
+            return can_run_operation(rights, operation, broker.pk, vhost)
+        return bool(list_allowed_vhosts(rights, broker.pk, operation))
 
     context = {
         "broker": broker,
@@ -147,22 +145,15 @@ def edit_policy(request: HttpRequest, broker_id: int) -> HttpResponse:
     try:
         if policy is not None and not policies.problem:
             context["changes"] = preview_policy_effects(policies, policy, operator=operator)
+            values = policy_to_form_values(policy)
             # The name may belong to a policy that the form was not opened for.
-            if request.method == "POST" and form.validate_no_concurrent_edit(
-                policies.find_policy(policy.name, operator=operator)
-            ):
-                flash_operation_result(
-                    request,
-                    broker,
-                    acting.run(
-                        actor, broker, operation, policy_to_form_values(policy), parse_posted_confirmation(request)
-                    ),
-                )
+            existing = policies.find_policy(policy.name, operator=operator)
+            if request.method == "POST" and form.validate_no_concurrent_edit(existing):
+                done = acting.run(actor, broker, operation, values, parse_posted_confirmation(request))
+                flash_operation_result(request, broker, done)
                 return redirect(back)
             if allowed:
-                context["preview"] = acting.preview_operation(
-                    actor, broker, operation, policy_to_form_values(policy), patient=False
-                )
+                context["preview"] = acting.preview_operation(actor, broker, operation, values, patient=False)
     except ConfirmationRequiredError as error:
         return render_confirmation_page(request, error, back, offers_back=True)
     except (InvalidValuesError, ActionRefusedError) as error:

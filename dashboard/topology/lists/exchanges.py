@@ -69,9 +69,8 @@ class ExchangeRowData(BrokerRowData):
 
     def explain_why_metric_is_unknown(self, measure: str) -> str:
         """Return the reason that a metric is unknown."""
-        return explain_why_metric_is_unknown(
-            Kind.EXCHANGE, measure, self.facts.unknown
-        ) or cell_builders.explain_missing_data(self.facts)
+        reason = explain_why_metric_is_unknown(Kind.EXCHANGE, measure, self.facts.unknown)
+        return reason or cell_builders.explain_missing_data(self.facts)
 
 
 Lines = list[ExchangeRowData]
@@ -128,11 +127,9 @@ def _build_rate_column(measure: str, head: str, says: str, css: str = "") -> Col
 
 def _render_delayed_message_count_cell(line: ExchangeRowData) -> Cell:
     if line.delayed_message_count is None:
-        return (
-            cell_builders.build_count_cell(math.nan, cell_builders.explain_missing_data(line.facts))
-            if line.detail.type == DELAYED_TYPE
-            else Cell()
-        )
+        if line.detail.type == DELAYED_TYPE:
+            return cell_builders.build_count_cell(math.nan, cell_builders.explain_missing_data(line.facts))
+        return Cell()
     complete = bool(line.is_delayed_count_cluster_wide)
     text = format_delayed_message_count(line.delayed_message_count, complete=complete)
     return Cell(text=text, exact="" if complete else ONE_NODE_ONLY, zero=complete and not line.delayed_message_count)

@@ -350,14 +350,12 @@ def _fetch_link_rows(rights: Rights, all_facts: Sequence[VisibleBrokerState], pa
     lines = []
     for facts in all_facts:
         reading, sees = readings.get(facts.id), rights.build_vhost_predicate_for_role(facts.id)
-        for link in reading.links if reading is not None else ():
+        if reading is None:
+            continue
+        for link in reading.links:
             if sees(link.vhost):
                 visible = link if facts.sees_all_vhosts else _redact_hosts(link)
-                lines.append(
-                    LinkRowData(
-                        facts, reading.at_ms if reading else None, visible, _get_edit_url(rights, facts.id, link)
-                    )
-                )
+                lines.append(LinkRowData(facts, reading.at_ms, visible, _get_edit_url(rights, facts.id, link)))
     return ShovelListData(lines, [(facts, readings.get(facts.id)) for facts in all_facts])
 
 

@@ -37,8 +37,6 @@ def get_vhost_clients(broker: Broker, vhost: str, patience_s: float = FIRST_PAIN
     if reading is None or reading.problem:
         return None
     clients = [client for client in reading.clients if client.vhost == vhost]
-    return (
-        resolve_unknown_exchanges(broker.pk, vhost, clients)
-        if any(None in one.publishes for one in clients)
-        else clients
-    )
+    if any(None in one.publishes for one in clients):
+        return resolve_unknown_exchanges(broker.pk, vhost, clients)
+    return clients

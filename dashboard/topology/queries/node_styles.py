@@ -72,10 +72,8 @@ class NodeStyler:
         if node.kind is Kind.MISSING:
             return NodeStyle("does not exist", "", "critical")
         if node.kind is Kind.ELSEWHERE:
-            return NodeStyle(
-                "on this broker" if node.name == "another vhost" else "another broker",
-                reverse("pages:broker_shovels", args=[self._id]),
-            )
+            detail = "on this broker" if node.name == "another vhost" else "another broker"
+            return NodeStyle(detail, reverse("pages:broker_shovels", args=[self._id]))
         if node.kind is Kind.UNREPORTED:
             return NodeStyle("exchange", "")
         if node.kind in {Kind.PUBLISHER, Kind.CONSUMER}:

@@ -154,13 +154,10 @@ def list_routes_into_queue(topology: Topology, into: QueueSources) -> tuple[Sour
     """Return the routes into a queue, limited to the number that the page shows."""
 
     def build_source(inlet: InboundRoute) -> Source:
-        binding = (
-            ""
-            if inlet.alternate
-            else words.describe_binding(inlet.place, topology.router.get_exchange_type(inlet.exchange))
-        )
-        return Source(
-            inlet.exchange, binding, join_names(inlet.via) if inlet.via else "", inlet.alternate, inlet.closed
-        )
+        binding = ""
+        if not inlet.alternate:
+            binding = words.describe_binding(inlet.place, topology.router.get_exchange_type(inlet.exchange))
+        via = join_names(inlet.via) if inlet.via else ""
+        return Source(inlet.exchange, binding, via, inlet.alternate, inlet.closed)
 
     return tuple(map(build_source, into.inlets[:_SHOWN]))

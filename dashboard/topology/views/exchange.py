@@ -45,11 +45,6 @@ def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "super_stream": super_stream,
         "tiles": build_super_stream_tiles(super_stream) if super_stream else page.tiles,
         "tab": tab,
-        **(
-            build_activity_context(request, TimelineTarget(broker.pk, vhost, "exchange", name))
-            if tab == "activity"
-            else {}
-        ),
         # Built-in exchanges can be bound, but not deleted.
         "may_bind": bool(name) and can_run_operation(rights, OPERATIONS["binding.add"], broker.pk, vhost),
         "may_delete": bool(name)
@@ -59,9 +54,10 @@ def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "may_watch": rights.has_permission(Permission.PEEK, broker.pk, vhost),
         "may_publish": rights.has_permission(Permission.REPLAY, broker.pk, vhost, ANY_QUEUE),
     }
-    return render(
-        request, "topology/exchange.html", context, status=HTTPStatus.NOT_FOUND if page.gone else HTTPStatus.OK
-    )
+    if tab == "activity":
+        context |= build_activity_context(request, TimelineTarget(broker.pk, vhost, "exchange", name))
+    status = HTTPStatus.NOT_FOUND if page.gone else HTTPStatus.OK
+    return render(request, "topology/exchange.html", context, status=status)
 
 
 urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/exchange", exchange_page, name="exchange")]

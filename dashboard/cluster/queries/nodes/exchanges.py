@@ -97,9 +97,8 @@ def build_exchange_table(facts: VisibleBrokerState, sort: str = "") -> tuple[Exc
     for place in order[:EXCHANGES_SHOWN]:
         exchange = table.objects[int(used[place])]
         key = build_exchange_key(facts.id, exchange.slot)
-        rows.append(
-            ExchangeRow(key, exchange.name, exchange.vhost, _build_chart_url(facts.id, exchange.vhost, exchange.name))
-        )
+        chart_url = _build_chart_url(facts.id, exchange.vhost, exchange.name)
+        rows.append(ExchangeRow(key, exchange.name, exchange.vhost, chart_url))
         is_problem = exchange.name in unroutable.get(exchange.vhost, ())
         for name, values in figures.items():
             cells[f"{key}.{name}"] = _build_rate_cell(facts, name, float(values[place]), is_problem=is_problem)
@@ -141,10 +140,8 @@ def _sort_row_indexes(figures: Mapping[str, NDArray[np.float64]], named: list[tu
     if key in figures:
         weights = [-figures[key] if sort.startswith("-") else figures[key]]
     else:
-        weights = [
-            -(np.nan_to_num(figures["return_rate"]) + np.nan_to_num(figures["drop_rate"])),
-            -figures["publish_rate"],
-        ]
+        unroutable = np.nan_to_num(figures["return_rate"]) + np.nan_to_num(figures["drop_rate"])
+        weights = [-unroutable, -figures["publish_rate"]]
     ranked = np.array(by_name, dtype=np.intp)
     for values in reversed(weights):
         ranked = ranked[np.argsort(values[ranked], kind="stable")]
@@ -152,9 +149,8 @@ def _sort_row_indexes(figures: Mapping[str, NDArray[np.float64]], named: list[tu
 
 
 def _explain_unknown_metric(facts: VisibleBrokerState, name: str) -> str:
-    return explain_why_metric_is_unknown(Kind.EXCHANGE, name, facts.unknown) or cell_builders.explain_missing_data(
-        facts
-    )
+    reason = explain_why_metric_is_unknown(Kind.EXCHANGE, name, facts.unknown)
+    return reason or cell_builders.explain_missing_data(facts)
 
 
 def _build_rate_cell(facts: VisibleBrokerState, name: str, value: float, *, is_problem: bool) -> Cell:

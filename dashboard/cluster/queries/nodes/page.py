@@ -131,19 +131,15 @@ def build_broker_page(
     published, publishing_cells = build_publishing_stats_cards(facts, poll, zone)
     routed, exchange_cells = build_exchange_table(facts, exchanges_by)
     cells = _build_header_cells(facts, problems) | build_node_table_cells(facts) | publishing_cells | exchange_cells
-    cells |= build_live_problem_values(build_top_problem_rows(rights, problems, _PROBLEMS, now_ms)) | (
-        how.cells if how else {}
-    )
+    cells |= build_live_problem_values(build_top_problem_rows(rights, problems, _PROBLEMS, now_ms))
+    if how:
+        cells |= how.cells
     own = count_messages_held_by_warren(facts, now_ms)
     for vhost in shown:
         held = f"{formats.format_count(own[vhost.name])} held by Warren" if own[vhost.name] else ""
         cells[f"{build_vhost_key(facts.id, vhost.slot)}.unacked.own"] = Cell(text=held)
-        cells |= _build_vhost_cells(
-            facts,
-            vhost,
-            by_vhost.get(vhost.name, []),
-            build_quiet_cell(problems, facts.id, vhost.name),
-        )
+        quiet = build_quiet_cell(problems, facts.id, vhost.name)
+        cells |= _build_vhost_cells(facts, vhost, by_vhost.get(vhost.name, []), quiet)
     target = TimelineTarget(broker_id, kind=Kind.BROKER)
     nodes = sorted(facts.nodes, key=lambda node: node.name)
     return BrokerPage(
@@ -220,11 +216,9 @@ def _describe_rates_and_backlog_trend(facts: VisibleBrokerState) -> str:
 
     The growth is measured directly, because it can differ from the publish rate minus the ack rate.
     """
-    entered, left, grown = (
-        facts.get_metric_total("publish_rate"),
-        facts.get_metric_total("ack_rate"),
-        compute_backlog_growth(facts),
-    )
+    entered = facts.get_metric_total("publish_rate")
+    left = facts.get_metric_total("ack_rate")
+    grown = compute_backlog_growth(facts)
     if not facts.has_fresh_data or math.isnan(entered) or math.isnan(left) or max(entered, left) < 0.05:
         return ""
     moves = f"{formats.format_rate(entered)}/s published, {formats.format_rate(left)}/s acknowledged"

@@ -67,15 +67,11 @@ def build_finding_cards(report: Report, only: str = "", page_number: str = "") -
         change = finding.change
         if only in {"", change.key}:
             page = Paginator(finding.objects, _PAGE_ROWS if only else _PREVIEW_ROWS).get_page(only and page_number)
-            rows = [
-                AffectedObjectRow(
-                    one,
-                    one.kind.replace("_", " ").capitalize(),
-                    _get_object_url(report.broker.pk, one),
-                    report.get_owner_name(one),
-                )
-                for one in page
-            ]
+            rows = []
+            for one in page:
+                kind = one.kind.replace("_", " ").capitalize()
+                url = _get_object_url(report.broker.pk, one)
+                rows.append(AffectedObjectRow(one, kind, url, report.get_owner_name(one)))
             cards.append(FindingCard(change, *_EFFECTS[change.effect], format_release(change.since), page, rows))
     return cards
 

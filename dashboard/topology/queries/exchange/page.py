@@ -142,22 +142,15 @@ def _build_delayed_message_tiles(broker: Broker, exchange: Mapping[str, Any]) ->
         unknown = Tile("Delayed messages", formats.UNKNOWN, detail="Not reported")
         return [unknown] if exchange.get("type") == DELAYED_TYPE else []
     complete = is_single_node(get_latest_snapshot(broker.pk))
-    return [
-        Tile(
-            "Delayed messages",
-            format_delayed_message_count(count, complete=complete),
-            detail="" if complete else ONE_NODE_ONLY,
-        )
-    ]
+    text = format_delayed_message_count(count, complete=complete)
+    return [Tile("Delayed messages", text, detail="" if complete else ONE_NODE_ONLY)]
 
 
 def _build_rate_tile(exchange: Mapping[str, Any], label: str, name: str, detail: str) -> Tile:
     rate = ((exchange.get("message_stats") or {}).get(f"{name}_details") or {}).get("rate")
-    return (
-        Tile(label, formats.UNKNOWN, detail="Not reported")
-        if rate is None
-        else Tile(label, formats.format_rate(rate), "/s", detail)
-    )
+    if rate is None:
+        return Tile(label, formats.UNKNOWN, detail="Not reported")
+    return Tile(label, formats.format_rate(rate), "/s", detail)
 
 
 def _format_exchange_features(exchange: Mapping[str, Any]) -> str:
