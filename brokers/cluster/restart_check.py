@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.cluster.availability import HostedQueue, find_stopping_queues, has_majority, read_replicas
-from brokers.cluster.quorum_check import QuorumCheck, run_quorum_check
 from brokers.core.text.wording import format_quantity, format_truncated_list
+from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.cluster import CriticalQueue
 from brokers.rabbitmq.management.structs import Node, Queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.temporary_queues import is_temporary_queue
@@ -19,6 +20,21 @@ _COLUMNS = (
 _MAX_QUEUES_WITH_STATISTICS = 2_000
 # RabbitMQ lists a replica as online while it is still catching up.
 CATCH_UP_MS = 60_000
+
+
+@dataclass(frozen=True, slots=True)
+class QuorumCheck:
+    """What would lose its quorum if the node that ran the check stopped.
+
+    RabbitMQ's own check knows what the queue list doesn't: whether a replica can vote. `node` is empty if that node is
+    unknown. `error` says why the check has no result.
+    """
+
+    node: str = ""
+    critical: tuple[CriticalQueue, ...] = ()
+    error: str = ""
+
+
 _PASSED = QuorumCheck()
 
 
@@ -52,6 +68,24 @@ def check_restarts(
     # The nodes come last, so that a failure during the slower requests counts.
     nodes = api.list_nodes()
     return judge_restarts(nodes, listed, hidden, recently_away, allow_unreplicated=allow_unreplicated, quorum=quorum)
+
+
+def run_quorum_check(api: Management, last_node: str | None) -> QuorumCheck:
+    """Run the quorum check on whichever node responds. `last_node` is the node that served the preceding request.
+
+    The response doesn't name its node, and a load balancer may send each request to another one. A refusal is therefore
+    attributed to a node only if that node serves the request before it and the two after it.
+    """
+    try:
+        check = api.run_health_check("node-is-quorum-critical")
+        if check is None or check.status == "ok":
+            return QuorumCheck()
+        if not check.queues:
+            return QuorumCheck(error=check.reason or "It gave no reason.")
+        next_nodes = {api.fetch_overview().node, api.fetch_overview().node}
+    except BrokerError as error:
+        return QuorumCheck(error=error.detail)
+    return QuorumCheck(last_node if last_node and next_nodes == {last_node} else "", check.queues)
 
 
 def judge_restarts(

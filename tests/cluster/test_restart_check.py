@@ -9,8 +9,7 @@ import pika
 import pytest
 from msgspec.structs import replace
 
-from brokers.cluster.quorum_check import QuorumCheck, run_quorum_check
-from brokers.cluster.restart_check import judge_restarts
+from brokers.cluster.restart_check import QuorumCheck, judge_restarts, run_quorum_check
 from brokers.findings.current import get_current_findings
 from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.endpoint import Endpoint

@@ -16,8 +16,7 @@ from dashboard.common.queues.super_streams import find_super_stream
 from dashboard.core.in_place import REFRESH_HEADER
 from dashboard.timeline.queries import TimelineTarget
 from dashboard.timeline.views.timeline import build_activity_context
-from dashboard.topology.queries.exchange.page import fetch_exchange_page
-from dashboard.topology.queries.exchange.super_stream import build_super_stream_tiles
+from dashboard.topology.queries.exchange.page import build_super_stream_tiles, fetch_exchange_page
 
 
 @require_safe

@@ -2,13 +2,17 @@
 
 import datetime as dt
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+
+import numpy as np
 
 from brokers.core.severity import RANKS, Severity
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_list_url
 from brokers.core.text.wording import format_quantity
+from brokers.messages.models import QueueHold
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Problem
 from brokers.status.summary import VhostHealth
@@ -16,7 +20,6 @@ from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.broker_polling import PollingSummary, build_polling_summary, load_poll_state
 from dashboard.cluster.queries.nodes.exchanges import ExchangeTable, build_exchange_table
 from dashboard.cluster.queries.nodes.nodes import HealthCheckRow, build_health_check_rows, build_node_table_cells
-from dashboard.cluster.queries.nodes.own_unacked import count_messages_held_by_warren
 from dashboard.cluster.queries.nodes.publishing import PublishingCards, build_publishing_stats_cards
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.cell_keys import build_vhost_key
@@ -134,7 +137,7 @@ def build_broker_page(
     cells |= build_live_problem_values(build_top_problem_rows(rights, problems, _PROBLEMS, now_ms))
     if how:
         cells |= how.cells
-    own = count_messages_held_by_warren(facts, now_ms)
+    own = _count_messages_held_by_warren(facts, now_ms)
     for vhost in shown:
         held = f"{formats.format_count(own[vhost.name])} held by Warren" if own[vhost.name] else ""
         cells[f"{build_vhost_key(facts.id, vhost.slot)}.unacked.own"] = Cell(text=held)
@@ -156,6 +159,20 @@ def build_broker_page(
         cells=cells,
         marks=list_chart_markers(rights, [target]),
     )
+
+
+def _count_messages_held_by_warren(facts: VisibleBrokerState, now_ms: int) -> Counter[str]:
+    """Count the unacked messages in the queues that Warren is reading for a peek, dry run or replay, per vhost."""
+    holds = QueueHold.objects.filter(broker_id=facts.id, claimed_until_ms__gt=now_ms)
+    held, counts = set(holds.values_list("vhost", "queue")), Counter[str]()
+    if held and facts.snapshot is not None and facts.has_fresh_data:
+        table = facts.snapshot.table(Kind.QUEUE)
+        unacked = table.get_metric_values("unacked")
+        for row in np.flatnonzero(unacked > 0).tolist():
+            queue = table.objects[row]
+            if (queue.vhost, queue.name) in held:
+                counts[queue.vhost] += int(unacked[row])
+    return counts
 
 
 def _build_vhost_row(facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem]) -> VhostRow:

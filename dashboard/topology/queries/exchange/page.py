@@ -10,6 +10,7 @@ from django.urls import reverse
 
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_exchange_url, build_queue_url
+from brokers.core.text.wording import format_quantity
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.calls import OperationCalls
@@ -18,6 +19,7 @@ from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import Entry, ReadCache
+from brokers.status.super_streams import SuperStream
 from dashboard.accounts.models import AuditEntry
 from dashboard.common.queues.definition import format_arguments
 from dashboard.core.tiles import Tile
@@ -158,3 +160,21 @@ def _format_exchange_features(exchange: Mapping[str, Any]) -> str:
     features += ["internal"] if exchange.get("internal") else []
     features += ["auto-delete"] if exchange.get("auto_delete") is True else []
     return ", ".join(features)
+
+
+def build_super_stream_tiles(stream: SuperStream) -> tuple[Tile, ...]:
+    slowest = stream.slowest_consumer
+    age = formats.UNKNOWN
+    if stream.time_lag is not None:
+        age = f"{'≥ ' if stream.time_lag_at_least else ''}{formats.format_lag(stream.time_lag)}"
+    behind = formats.UNKNOWN
+    if slowest is not None:
+        behind = f"{'≥ ' if slowest.at_least else ''}{formats.format_count(slowest.behind or 0)}"
+    rate = formats.UNKNOWN if stream.publish_rate is None else formats.format_rate(stream.publish_rate)
+    messages = formats.UNKNOWN if stream.messages is None else formats.format_count(stream.messages)
+    return (
+        Tile("Consumer lag", age, detail="Slowest partition"),
+        Tile("Offset lag", behind, detail="Sum of all partitions" if stream.consumers else "No known consumers"),
+        Tile("Publish rate", rate, "" if stream.publish_rate is None else "/s", "Sum of all partitions"),
+        Tile("Messages", messages, detail=f"In {format_quantity(len(stream.partitions), 'partition')}"),
+    )
