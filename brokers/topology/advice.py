@@ -55,7 +55,6 @@ _ON_PURPOSE = frozenset({Code.EVAPORATES, Code.CAUGHT})
 
 
 def get_topology_advice(topology: Topology) -> tuple[AdviceItem, ...]:
-    """Return advice about configuration problems in a vhost's queues, exchanges and policies."""
     rules = (
         _iter_dead_letter_route_advice,
         _iter_endless_retry_advice,
@@ -83,7 +82,6 @@ def _iter_dead_letter_route_advice(topology: Topology) -> Iterator[AdviceItem]:
 
 
 def _iter_endless_retry_advice(topology: Topology) -> Iterator[AdviceItem]:
-    """Yield advice for queues that retry rejected messages forever."""
     ways = DeadLetterRouter(topology.dead_letter_settings_by_queue.values(), topology.router, StepBudget())
     try:
         for name, dying in sorted(topology.dead_letter_settings_by_queue.items()):

@@ -67,10 +67,7 @@ def run_nightly_backup(broker_id: int) -> bool:
 
 
 def save_backup(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCopy:
-    """Save a broker's definitions as a new backup, unless they are identical to the latest backup.
-
-    In that case, update the latest backup's `checked_ms` and return it.
-    """
+    """Save definitions as a new backup. If they equal the latest backup, update its `checked_ms` and return it."""
     copy = _store_if_changed(broker, definitions)
     backup_results.record_backup_success(broker.pk, broker.revision)
     return copy

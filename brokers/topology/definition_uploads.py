@@ -24,10 +24,7 @@ class UploadExpiredError(Exception):
 
 
 def store_upload(broker: Broker, owner: str, content: Any, lifetime_ms: int = HOUR_MS) -> str:
-    """Store an uploaded JSON value, and return the token needed to load it.
-
-    If the owner has too many uploads, the oldest are deleted.
-    """
+    """Store a JSON value, and return the token that loads it. If the owner has too many, the oldest are deleted."""
     delete_expired_uploads()
     older = DefinitionsUpload.objects.filter(owner=owner).order_by("-pk").values_list("pk", flat=True)
     DefinitionsUpload.objects.filter(pk__in=list(older[_MAX_PER_OWNER - 1 :])).delete()

@@ -55,10 +55,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Edge:
-    """A route between two nodes of the topology graph.
-
-    `keys` holds the edge's labels: binding keys, delays in milliseconds or shovel names.
-    """
+    """A route between two nodes. `keys` holds its labels: binding keys, delays in milliseconds or shovel names."""
 
     source: Node
     target: Node
@@ -99,10 +96,7 @@ def get_cached_graph(
     clients: Collection[Client],
     overrides: Mapping[str, bool],
 ) -> Graph:
-    """Return the topology's graph, reusing the previous one if the inputs are unchanged.
-
-    An open page requests the graph every 5 seconds.
-    """
+    """Reuse the previous graph if the inputs are unchanged, because an open page requests it every 5 seconds."""
     ends = [(link.name, link.begins, link.ends, link.source_uri, link.target_uri) for link in shovels]
     client_routes = [(client.name, set(client.publishes), client.queues) for client in clients]
     key = (around, open_groups, ends, overrides, client_routes)
@@ -245,10 +239,7 @@ def _get_object_names(topology: Topology, kind: Kind) -> Collection[str]:
 def _collapse_retry_setups_into_nodes(
     topology: Topology, links: _EdgeSet, retries: Mapping[str, ExistingRetry]
 ) -> tuple[_EdgeSet, set[tuple[Kind, str]]]:
-    """Replace the exchanges and delay queues of each retry setup with a single graph node.
-
-    Return the updated edges, and the exchanges and queues that were replaced.
-    """
+    """Replace each retry setup with one node. Return the new edges, and the exchanges and queues that were replaced."""
     parts = {(Kind.EXCHANGE, part): name for name, retry in retries.items() for part in retry.exchanges}
     parts |= {(Kind.QUEUE, part): name for name, retry in retries.items() for part in retry.rooms}
     if not parts:
@@ -272,7 +263,6 @@ def _collapse_retry_setups_into_nodes(
 
 
 def _find_exchanges_routing_only_to_dlqs(topology: Topology, dead: Collection[str]) -> Iterable[str]:
-    """Yield the exchanges that route only to dead-letter queues."""
     for exchange in topology.exchanges:
         places = topology.router.get_destinations(exchange)
         if places and all(place.is_queue and place.name in dead for place in places):

@@ -43,7 +43,6 @@ class QueueSources:
 
 
 def find_inbound_routes(topology: Topology, queue: str) -> QueueSources:
-    """Return all routes into a queue."""
     into: dict[tuple[str, bool], list[tuple[str, Destination, bool]]] = {}
     router = topology.router
     for exchange in router.exchanges:

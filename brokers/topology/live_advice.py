@@ -41,7 +41,6 @@ class LiveMetrics:
 
 
 def get_advice_from_live_metrics(topology: Topology, evidence: LiveMetrics) -> tuple[AdviceItem, ...]:
-    """Return the advice that follows from the broker's live metrics."""
     return (
         *_iter_client_advice(evidence),
         *_iter_queue_advice(topology, evidence),

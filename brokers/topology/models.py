@@ -29,7 +29,6 @@ class DefinitionsCopy(models.Model):
 
     @property
     def created_at(self) -> dt.datetime:
-        """The time when the backup was taken."""
         return dt.datetime.fromtimestamp(self.made_ms / 1000, dt.UTC)
 
 

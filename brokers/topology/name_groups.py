@@ -9,10 +9,7 @@ _BOUNDARY = re.compile(r"[.\-_:/ ]|(?<=\D)(?=\d)")
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """A group of names that start with `prefix`.
-
-    If `rest` is true, this is a catch-all group for the names that aren't shown under a longer prefix.
-    """
+    """The names that start with `prefix`. With `rest`, only those that aren't shown under a longer prefix."""
 
     prefix: str
     count: int
@@ -62,7 +59,6 @@ def group_names_by_prefix(
 
 
 def _split_names_by_longer_prefix(prefix: str, members: list[str]) -> dict[str, list[str]]:
-    """Split names that share `prefix` into subgroups with longer prefixes."""
     while True:
         parts: dict[str, list[str]] = {}
         for name in members:

@@ -46,7 +46,6 @@ class Topology:
 
     @cached_property
     def router(self) -> Router:
-        """The message router for this vhost."""
         return Router(self.queues, self.exchanges.values(), self.bindings, self.policies.values(), self.version)
 
     @cached_property
@@ -57,7 +56,6 @@ class Topology:
 
     @cached_property
     def dead_letter_settings_by_queue(self) -> Mapping[str, DeadLetterSettings]:
-        """The effective dead-letter settings of each queue, keyed by queue name."""
         return {name: self._get_dead_letter_settings(queue) for name, queue in self.queues.items()}
 
     @cached_property
@@ -76,11 +74,7 @@ class Topology:
         return parse_major_minor_version(self.version)
 
     def get_dead_letter_queues(self, overrides: Mapping[str, bool]) -> set[str]:
-        """Return the names of the vhost's dead-letter queues.
-
-        They are detected automatically. `overrides` holds users' corrections: True includes a queue, and False excludes
-        it.
-        """
+        """Return the detected dead-letter queues, with users' corrections: True adds a queue, and False removes it."""
         return {name for name in (*self.dead_letter_routes.dead_letter_queues, *overrides) if overrides.get(name, True)}
 
     def get_effective_policy(self, queue: Queue) -> Mapping[str, Any]:

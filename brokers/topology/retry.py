@@ -69,18 +69,12 @@ class RetryPlan:
 
     @property
     def routes_by_first_death_reason(self) -> bool:
-        """Whether the retry setup has to route by the `x-first-death-reason` header (before RabbitMQ 4.0).
-
-        In that case, a message is retried only if the reason it was first dead-lettered was a rejection.
-        """
+        """Whether a message is retried only if its `x-first-death-reason` is a rejection (before RabbitMQ 4.0)."""
         return self.before.major_minor_version < _LAST_DEATH_SINCE
 
     @property
     def would_drop_rejected_messages_if_undone(self) -> bool:
-        """Whether removing the retry setup again would leave the queue dropping its rejected messages.
-
-        That is the case if the queue had no dead-letter exchange to begin with.
-        """
+        """Whether the queue had no dead-letter exchange before the retry setup."""
         return self.before.dead_letter_settings_by_queue[self.queue].exchange is None
 
     @property
@@ -104,10 +98,7 @@ class RetryPlan:
 def plan_retry(
     topology: Topology, vhost: str, name: str, waits_ms: Sequence[int], dead_letter_queue: str, *, delayed: bool = False
 ) -> RetryPlan:
-    """Plan a retry setup for the queue `name`. Raises RetryRefusedError.
-
-    `waits_ms` lists the delay before each new attempt. `dead_letter_queue` is the name of the dead-letter queue.
-    """
+    """Plan retries for the queue `name`, with one delay in `waits_ms` for each. Raises RetryRefusedError."""
     if name not in topology.queues:
         raise RetryRefusedError(f"There is no queue {name}.")
     # The broker may report an outdated policy for the queue, or the temporary policy of a running scan.

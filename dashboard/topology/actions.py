@@ -61,7 +61,6 @@ def _describe_undo(retry: RetryPlan) -> str:
 
 
 def _describe_objects_left_after_undo(retry: RetryPlan) -> str:
-    """Describe the queues and exchanges that remain on the broker after a retry setup is undone."""
     if not retry.rooms:
         return f"The queue {retry.dead_letter_queue} is kept."
     return (

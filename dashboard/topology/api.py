@@ -264,10 +264,7 @@ def get_sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]
 
 
 def _load_topology(request: HttpRequest, broker_id: int, vhost: str) -> Topology:
-    """Return a vhost's topology.
-
-    Raises Http404 for an unknown vhost, and ProblemError (503) if the broker request fails.
-    """
+    """Raises Http404 for an unknown vhost, and ProblemError (503) if the broker request fails."""
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
     require_vhost_access(person, broker, vhost)

@@ -13,7 +13,6 @@ class ProbeConfig(AppConfig):
     label = "probe"
 
     def ready(self) -> None:
-        """Register the load test job kind."""
         from brokers.cluster.probe.load.runs import KIND  # noqa: PLC0415
         from brokers.jobs import kinds  # noqa: PLC0415 - models are there only now
 

@@ -13,11 +13,7 @@ SCHEDULES = build_due_query(ProbePlan)
 
 
 def find_due_probe_schedules(now_ms: int) -> QuerySet[ProbePlan]:
-    """Return the probe schedules that are due.
-
-    Schedules whose next run is too far in the future are also returned. That can only happen if the system clock was
-    set back.
-    """
+    """Return the schedules that are due, or so far in the future that the system clock must have been set back."""
     return ProbePlan.objects.filter(Q(due_ms__lte=now_ms) | Q(due_ms__gt=now_ms + 2 * EVERY_MS), broker__paused=False)
 
 

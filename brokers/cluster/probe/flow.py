@@ -103,7 +103,6 @@ class _Stopwatch:
 
     @property
     def elapsed_ms(self) -> float:
-        """Milliseconds since the start."""
         return (time.perf_counter() - self._began) * 1000
 
     @contextmanager

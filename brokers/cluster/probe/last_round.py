@@ -23,11 +23,7 @@ def get_latest_probe_results(broker_id: int, at_ms: int) -> list[ProbeRound]:
 
 
 def get_probe_metrics(broker_id: int, at_ms: int) -> dict[str, float]:
-    """Return the metrics from a broker's latest scheduled probe.
-
-    `probe_failed` is 1 if the probe failed on any node. Otherwise it is 0, and `probe_time` gives the slowest node's
-    time in seconds.
-    """
+    """Return `probe_failed` (1 if any node failed, else 0) and, on success, the slowest `probe_time` in seconds."""
     rounds = get_latest_probe_results(broker_id, at_ms)
     if not rounds:
         return {}

@@ -37,10 +37,7 @@ def find_listeners_to_probe(broker: Broker, vhost: str, *, tls: bool) -> tuple[l
 
 
 def _fetch_unavailable_node_names(management: Management) -> list[str]:
-    """Return the names of the nodes that are down.
-
-    This needs its own request, because the listeners in `/api/overview` don't include those nodes.
-    """
+    """The listeners in `/api/overview` don't include the nodes that are down, so this needs its own request."""
     try:
         return [node.name for node in management.list_nodes() if node.running is False]
     except ForbiddenError:

@@ -69,7 +69,6 @@ def unschedule_probe(broker: Broker) -> bool:
 
 
 def run_scheduled_probe(broker_id: int) -> None:
-    """Probe a broker if its scheduled probe is due."""
     now = clock.now_ms()
     due = find_due_probe_schedules(now).filter(broker=broker_id)
     planned = due.select_related("broker").first()

@@ -223,10 +223,7 @@ def _check_routing(inventory: Inventory) -> _Matches:
 
 
 def _check_clients(inventory: Inventory) -> _Matches:
-    """Yield the clients that an upgrade affects.
-
-    If several connections from one client have the same problem, they are reported together.
-    """
+    """Yield the affected clients. A client's connections that have the same problem are reported together."""
     groups: dict[tuple[Change, str, str, str], set[str]] = defaultdict(set)
     for change, connection, setting in _check_connections(inventory):
         client = connection.client_provided_name or connection.user or connection.name

@@ -45,10 +45,7 @@ class UncheckedItem:
 
 @dataclass(slots=True, kw_only=True)
 class Inventory:
-    """The objects fetched from a broker for the upgrade check.
-
-    `version` is the lowest RabbitMQ version among the cluster's nodes. It is empty if the broker isn't RabbitMQ.
-    """
+    """A broker's objects. `version` is the lowest on any node, or empty if the broker isn't RabbitMQ."""
 
     version: str
     erlang: str = ""

@@ -69,10 +69,7 @@ def is_out_of_support(release: Release) -> bool:
 
 
 def find_upgrade_path(current: Release, target: Series) -> list[Series]:
-    """Return the shortest sequence of release series that leads from `current` to `target`.
-
-    `current` must be a known release series.
-    """
+    """Return the shortest sequence of release series from `current`, which must be a known series, to `target`."""
     path: list[Series] = []
     while current < target.release:
         path.append([one for one in SERIES if current in one.upgrades_from and one.release <= target.release][-1])

@@ -20,10 +20,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class ManualCheck:
-    """A RabbitMQ change that must be checked by hand before upgrading.
-
-    If `plugins` is set, the check applies only if one of those plugins is enabled.
-    """
+    """A RabbitMQ change to check by hand. If `plugins` is set, it applies only if one of them is enabled."""
 
     since: Release
     text: str

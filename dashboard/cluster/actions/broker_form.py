@@ -207,10 +207,7 @@ def _normalize_value(name: str, value: object) -> object:
 
 
 def _validate_client_certificate(broker: BrokerInput) -> dict[str, str]:
-    """Check that the client certificate matches its private key, and return any field errors.
-
-    Omitting both is valid.
-    """
+    """Return field errors unless the client certificate matches its private key, or both are omitted."""
     if not broker.client_cert_pem:
         return {"client_key_pem": "Enter the client certificate for this key."} if broker.client_key_pem else {}
     if not broker.client_key_pem:

@@ -32,10 +32,7 @@ from dashboard.messages.actions.archive import count_archived_messages_per_queue
 
 
 def load_settings(broker: Broker) -> tuple[BrokerInput, str]:
-    """Return a tuple of a broker's settings and an error message, which is "" on success.
-
-    If the secrets can't be decrypted, the settings are returned without them, and the error message gives the reason.
-    """
+    """Return a broker's settings and "". If the secrets can't be decrypted, return the rest and the error message."""
     try:
         return load_broker_settings(broker), ""
     except DecryptionError as error:

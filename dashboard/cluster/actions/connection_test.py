@@ -51,11 +51,7 @@ class StepReport:
 
 @dataclass(frozen=True, slots=True)
 class SignInResult:
-    """The result of a test sign-in to a broker.
-
-    `errors` maps form fields to error messages. If the test was inconclusive, for example because the broker didn't
-    respond, the `silence` field holds the reason.
-    """
+    """`errors` maps form fields to error messages. `silence` says why a test was inconclusive, such as no response."""
 
     errors: dict[str, str]
     silence: str = ""

@@ -65,10 +65,7 @@ def compare_file_with_live_definitions(
 
 
 def load_backup(actor: Actor, broker: Broker, backup_id: int | None) -> dict[str, Any]:
-    """Return the definitions stored in the backup `backup_id`, or in the latest backup if that is None.
-
-    Raises RefusedError (403) and ActionRefusedError.
-    """
+    """Return a backup's definitions, or the latest's for None. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR, broker)
     backups = DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk")
     backup = (backups if backup_id is None else backups.filter(pk=backup_id)).first()
@@ -88,10 +85,7 @@ def fetch_broker_definitions(broker: Broker, vhost: str) -> dict[str, Any]:
 
 
 def fetch_definitions_for_comparison(broker: Broker, vhost: str, *, parameters: bool = True) -> Target:
-    """Fetch a broker's current definitions so that a file can be compared with them.
-
-    This doesn't check the user's permissions. Raises BrokerError.
-    """
+    """Fetch a broker's current definitions without a permission check. Raises BrokerError."""
     return Target(
         fetch_broker_definitions(broker, vhost),
         vhost or None,

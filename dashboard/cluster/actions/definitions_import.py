@@ -181,10 +181,7 @@ def _audit_import(
 
 
 def get_import_job_or_404(actor: Actor, broker: Broker, job_id: int) -> Job:
-    """Return a definitions import job.
-
-    Raises Http404 unless the user is an administrator of the job's broker or vhost.
-    """
+    """Return an import job. Raises Http404 unless the user is an administrator of the job's broker or vhost."""
     job = Job.objects.filter(pk=job_id, kind=KIND, broker=broker).first()
     if job is None or not actor.rights.has_role(Role.ADMINISTRATOR, broker.pk, job.params["vhost"] or None):
         raise Http404("There is no such import.")

@@ -23,11 +23,7 @@ _MAX_FAILURES: Final = 100
 
 @dataclass(slots=True)
 class ImportResult:
-    """The outcome of a definitions import.
-
-    `applied` is the number of changes that were found on the broker afterward. It is None if the broker couldn't be
-    checked.
-    """
+    """The outcome of an import. `applied` counts the changes found on the broker, or is None if the check failed."""
 
     entry_id: int | None
     total: int
@@ -59,9 +55,7 @@ class DefinitionsImporter:
         return sum(len(batch.differences) for batch in self.batches[: self.position])
 
     def send_next_batch(self) -> bool:
-        """Send the next batch of definitions. Return False if all batches were already sent or an error stopped the
-        import.
-        """
+        """Send the next batch. Return False if all batches were already sent or an error stopped the import."""
         if self.stopped or self.position == len(self.batches):
             return False
         batch = self.batches[self.position]
@@ -113,10 +107,7 @@ class DefinitionsImporter:
         return str(hide_secrets(text))
 
     def verify_import_and_build_result(self, actor: Actor) -> ImportResult:
-        """Check which of the imported changes the broker actually applied, and return the result.
-
-        The check is needed because RabbitMQ can skip a definition and still report success.
-        """
+        """Check which changes the broker applied, because RabbitMQ can skip a definition and still report success."""
         sent = [difference for batch in self.batches[: self.position] for difference in batch.differences]
         result = ImportResult(self.runner.entry_id, self.total)
         notes = [self.stopped, *self.runner.notes]
@@ -140,10 +131,7 @@ class DefinitionsImporter:
         return result
 
     def _audit_changes(self, not_applied: set[str]) -> None:
-        """Record the imported changes in the audit log, except those listed in `not_applied`.
-
-        Changes that were made through `StepRunner` are left out too, because it records them itself.
-        """
+        """Record the applied changes in the audit log, except those that `StepRunner` has already recorded."""
         rows = (row for batch in self.batches[: self.position] if batch.step is None for row in batch.differences)
         AuditedAction(self.runner.entry_id).record_changes(
             (row.current, row.record, format_object_name(row, self.vhost)) for row in rows if row.key not in not_applied
@@ -180,9 +168,7 @@ def _explain_skipped_object(difference: Difference) -> str:
 
 
 def format_object_name(difference: Difference, vhost: str) -> str:
-    """Return a label with an object's kind and name. The label includes the vhost if the import covers the whole
-    broker.
-    """
+    """Return an object's kind and name, and its vhost if the import covers the whole broker."""
     where = f" in {difference.vhost}" if difference.vhost and not vhost else ""
     return truncate_as_single_line(f"{difference.section.label} {difference.name}{where}", 800)
 

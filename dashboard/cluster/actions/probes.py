@@ -34,9 +34,7 @@ def run_flow_probe(actor: Actor, broker: Broker, options: ProbeSettings) -> list
 
 
 def schedule_flow_probe(actor: Actor, broker: Broker, options: ProbeSettings) -> None:
-    """Schedule a test message to be sent through the broker every minute. Requires the administrator role on the
-    broker.
-    """
+    """Probe the broker every minute. Requires the administrator role on the broker."""
     intent = {**asdict(options), "every_s": EVERY_MS // 1000}
     with act(
         actor, "probe.plan", needs=Role.ADMINISTRATOR, broker=broker, subject=options.vhost, intent=intent
@@ -59,10 +57,7 @@ def get_probe_schedule(broker: Broker) -> ProbePlan | None:
 
 
 def list_probe_protocols(broker: Broker) -> tuple[str, ...]:
-    """Return the AMQP versions that a probe can use on this broker.
-
-    If the broker's RabbitMQ version is unknown, return every AMQP version that Warren supports.
-    """
+    """Return the AMQP versions that a probe can use on this broker, or all of them if its version is unknown."""
     poll = PollState.objects.filter(broker=broker).first()
     capabilities = decode_capabilities(poll.capabilities) if poll else None
     release = parse_major_minor_version(capabilities.version) if capabilities else ()

@@ -47,10 +47,7 @@ _LIMITED = "This is a broker-wide value, and your access is limited to some vhos
 
 
 def add_settings_to_request_schema[S: Schema](*needed: str) -> Callable[[type[S]], type[S]]:
-    """Return a class decorator that adds a field for each broker setting to a request schema.
-
-    `needed` names the settings whose fields are required.
-    """
+    """Return a class decorator that adds a field for each broker setting. `needed` names the required ones."""
     fields = {}
     for name, field in BrokerInput.__dataclass_fields__.items():
         usual = ... if name in needed else "" if field.default is MISSING else field.default
@@ -222,10 +219,7 @@ def serialize_broker_summary(facts: VisibleBrokerState) -> BrokerItem:
 
 
 def serialize_broker_detail(facts: VisibleBrokerState, settings: Broker | None) -> BrokerFull:
-    """Serialize a broker with its nodes and vhosts.
-
-    Pass None as `settings` unless the user is an administrator of the broker.
-    """
+    """Serialize a broker. Pass None as `settings` unless the user is an administrator of the broker."""
     return BrokerFull(
         **serialize_broker_summary(facts).model_dump(),
         erlang_version=facts.erlang,
@@ -268,10 +262,7 @@ def _serialize_broker_metrics(facts: VisibleBrokerState) -> tuple[FigureValues, 
 
 
 def _compute_broker_metrics(facts: VisibleBrokerState, names: Sequence[str]) -> dict[str, float]:
-    """Return a broker's metric values.
-
-    For users who are limited to some vhosts, the values are computed from those vhosts only.
-    """
+    """Return a broker's metric values, computed from only the vhosts that the user can see."""
     if not facts.has_fresh_data:
         return {}
     values = dict(facts.totals)

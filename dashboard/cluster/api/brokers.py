@@ -181,10 +181,7 @@ def _build_broker_detail(request: HttpRequest, broker: Broker) -> BrokerFull:
 def _merge_and_validate_settings(
     broker: Broker, body: BrokerChange
 ) -> tuple[form.SubmittedBrokerSettings, BrokerInput]:
-    """Merge a request's changes into a broker's settings, and return the new and the old settings.
-
-    Raises ProblemError if the new settings are invalid.
-    """
+    """Return the new and the old settings. Raises ProblemError if the new ones are invalid."""
     stored, _ = acting.load_settings(broker)
     entered = form.merge_settings(stored, body.model_dump(exclude_unset=True))
     _raise_validation_errors(form.validate_settings(entered, stored, broker.pk), entered)

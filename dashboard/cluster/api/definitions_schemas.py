@@ -106,7 +106,6 @@ class ImportStatus(Schema):
 
     @classmethod
     def from_outcome(cls, outcome: ImportResult | Job) -> Self:
-        """Build the status from a finished import or from its job."""
         if isinstance(outcome, ImportResult):
             return cls(
                 state="done" if outcome.applied == outcome.total else "incomplete",

@@ -137,7 +137,6 @@ def get_upgrade_readiness(request: HttpRequest, broker_id: int, query: Query[Rea
 
 
 def export_report_as_csv(report: Report) -> HttpResponse:
-    """Return an upgrade readiness report as a CSV download."""
     rows = ([escape_spreadsheet_formula(cell) for cell in row] for row in _generate_csv_rows(report))
     headers = {"Content-Disposition": 'attachment; filename="upgrade-readiness.csv"'}
     return HttpResponse(encode_csv([_CSV_HEADER, *rows]), content_type="text/csv; charset=utf-8", headers=headers)

@@ -110,10 +110,7 @@ def set_retention(request: HttpRequest, broker_id: int, body: RetentionChange) -
 
 
 def _build_retention_plan(request: HttpRequest, broker_id: int, fields: dict[str, int]) -> RetentionPlan:
-    """Estimate how much disk space the requested retention would use, and what history it would delete.
-
-    Raises ProblemError (422) if the settings are invalid.
-    """
+    """Preview the requested retention. Raises ProblemError (422) if the settings are invalid."""
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.ADMINISTRATOR)
     retention, errors = parse_retention_form(fields, get_broker_retention(broker.pk))
     if errors:

@@ -193,10 +193,7 @@ class BrokerForm(Form):
                 self.fields[name].widget.attrs["placeholder"] = KEPT
 
     def make_url_fields_read_only(self) -> None:
-        """Render the URL fields as read-only.
-
-        This only affects the display. A separate permission check rejects changes to the URLs.
-        """
+        """This only affects the display. A separate permission check rejects changes to the URLs."""
         for field in self:
             if isinstance(field.field, _UrlsField):
                 field.field.widget.attrs["readonly"] = True

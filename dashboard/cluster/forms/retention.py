@@ -11,10 +11,7 @@ from dashboard.core.forms.base import Form
 
 
 class RetentionForm(Form):
-    """The form for setting how long metric history is kept at each resolution.
-
-    After validation, the `retention` attribute holds the new settings.
-    """
+    """The retention period of each resolution. After validation, `retention` holds the new settings."""
 
     def __init__(self, stored: Retention, data: QueryDict | None = None) -> None:
         super().__init__(None if data is None else asdict(stored) | data.dict(), initial=asdict(stored))

@@ -25,10 +25,7 @@ from brokers.registry.models import Broker
 
 @dataclass(frozen=True, slots=True)
 class RetentionField:
-    """A form field that sets how long to keep the metrics of one resolution.
-
-    `unit_ms` is the length of the field's unit, such as a day, in milliseconds.
-    """
+    """A form field for how long one resolution is kept. `unit_ms` is the length of its unit, such as a day."""
 
     level: Level
     name: str
@@ -43,7 +40,6 @@ class RetentionField:
 
     @property
     def problem(self) -> str:
-        """The error message for an invalid value."""
         return f"Enter a whole number of {self.unit} from 1 to {self.max_value:,}."
 
 
@@ -57,10 +53,7 @@ FIELDS = (
 
 @dataclass(frozen=True, slots=True)
 class ResolutionDiskUsage:
-    """The disk space used by metrics of one resolution.
-
-    `deleted_bytes` is the amount that the new retention settings would delete.
-    """
+    """The disk usage of one resolution. `deleted_bytes` is what the new retention settings would delete."""
 
     field: RetentionField
     value: int
@@ -74,10 +67,7 @@ class ResolutionDiskUsage:
 
 @dataclass(frozen=True, slots=True)
 class RetentionPlan:
-    """A preview of how retention settings would affect a broker's metric history.
-
-    `retention` holds the proposed settings, and `stored` holds the current ones.
-    """
+    """How the proposed settings (`retention`) would affect a broker's history. `stored` holds the current ones."""
 
     broker: Broker
     retention: Retention
@@ -88,7 +78,6 @@ class RetentionPlan:
 
     @property
     def resolutions_losing_history(self) -> tuple[ResolutionDiskUsage, ...]:
-        """The metric resolutions for which the new retention settings would delete history."""
         return tuple(level for level in self.levels if level.deleted_bytes)
 
     @property
@@ -97,15 +86,11 @@ class RetentionPlan:
 
     @property
     def deletes_history(self) -> bool:
-        """Whether applying the new retention would delete any history."""
         return bool(self.resolutions_losing_history)
 
 
 def build_retention_plan(broker: Broker, retention: Retention) -> RetentionPlan:
-    """Compute how the given retention settings would affect a broker's metric history.
-
-    This runs only a few database queries and reads one snapshot.
-    """
+    """Preview retention settings. This runs only a few database queries and reads one snapshot."""
     stored = get_broker_retention(broker.pk)
     predicted = estimate_disk_usage(broker.pk, retention)
     polls = Snapshot.objects.filter(broker=broker)
@@ -122,10 +107,7 @@ def build_retention_plan(broker: Broker, retention: Retention) -> RetentionPlan:
 
 
 def parse_retention_form(fields: Mapping[str, int | None], otherwise: Retention) -> tuple[Retention, dict[str, str]]:
-    """Parse the retention form. Return the settings and an error message for each invalid field.
-
-    If a field is missing from the form, its value is taken from `otherwise`.
-    """
+    """Return the settings and an error message for each invalid field. Missing fields are taken from `otherwise`."""
     values = asdict(otherwise)
     errors: dict[str, str] = {}
     for field in FIELDS:
@@ -144,10 +126,7 @@ def parse_retention_form(fields: Mapping[str, int | None], otherwise: Retention)
 
 
 def _find_invalid_field(retention: Retention) -> str:
-    """Return the name of the form field that makes the retention settings invalid.
-
-    A field is invalid if it is out of range, or if it keeps coarse metrics for less time than finer metrics.
-    """
+    """Return the field that is out of range, or that keeps coarse metrics for less time than finer ones."""
     if retention.raw_h < LEAST_RAW_H:
         return FIELDS[0].name
     for finer, coarser in pairwise(FIELDS):

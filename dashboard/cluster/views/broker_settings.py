@@ -87,10 +87,7 @@ def add_broker(request: HttpRequest) -> HttpResponse:
 @_secret
 @_any_method
 def edit_broker(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Edit a broker's settings.
-
-    Leaving a secret field blank keeps the stored secret, unless the URL that the secret is sent to has changed.
-    """
+    """Edit a broker's settings. A blank secret keeps its stored value, unless the URL that it is sent to changed."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     stored, lost = acting.load_settings(broker)
     form = BrokerForm(request.POST if request.method == "POST" else None, stored, broker.pk)
@@ -133,7 +130,6 @@ def check_broker_connection(request: HttpRequest, broker_id: int | None = None) 
 
 @require_POST
 def toggle_broker_polling(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Pause or resume polling of a broker."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     pausing = request.POST.get("do") != "resume"
     (acting.pause_broker if pausing else acting.resume_broker)(get_request_actor(request), broker)

@@ -94,11 +94,7 @@ def definitions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 def _handle_post(
     request: HttpRequest, actor: Actor, broker: Broker, vhost: str, context: dict[str, Any]
 ) -> HttpResponse | None:
-    """Handle a POST to the definitions page.
-
-    For a backup, download or import, return the response. For a comparison, add the result to `context` and return
-    None, so that the caller renders the page.
-    """
+    """Return the response to a backup, download or import. For a comparison, fill `context` and return None."""
     if "copy" in request.POST:
         definition_backups.save_backup(broker, acting.get_definitions(actor, broker, ""))
         return redirect(_build_page_url(broker, vhost))
@@ -177,11 +173,7 @@ def _build_diff_sections(
 
 
 def _load_definitions_to_compare(request: HttpRequest, actor: Actor, broker: Broker, vhost: str) -> dict[str, Any]:
-    """Load definitions from an uploaded file, another broker or a backup.
-
-    Return a dict with the definitions under the key "document". If the user uploaded two files to compare with each
-    other, the other file is under the key "second".
-    """
+    """Load definitions from a file, another broker or a backup as "document", and any second file as "second"."""
     kind, _, number = request.POST.get("source", _FILE).partition(":")
     if kind == _FILE:
         if "file" not in request.FILES:

@@ -28,17 +28,12 @@ _NOT_REPORTED = "RabbitMQ has not reported statistics for this channel yet."
 
 @dataclass(frozen=True, slots=True)
 class ChannelRowData(ConnectionRowData):
-    """The data for one row of the channel list.
-
-    The inherited `members` field holds a copy of the channel's connection. In that copy, the metrics cover only this
-    channel.
-    """
+    """A row of the channel list. `members` holds a copy of the connection whose metrics cover only this channel."""
 
     channel: ChannelInfo
 
     @property
     def key(self) -> str:
-        """A unique row ID, used to address the row in live updates."""
         return f"ch.{self.facts.id}.{self.handles[0]}.{self.channel.number}"
 
     @property
@@ -185,10 +180,7 @@ class Channels(Listing[ChannelsQuery, ConnectionRows, ChannelRowData]):
     def build_summary_cells(
         self, rows: ConnectionRows, selection: Selection, query: ChannelsQuery, broker: VisibleBrokerState | None
     ) -> Cells:
-        """Return the summary shown above the list.
-
-        It includes a notice if a broker did not respond or if the list is refreshed less often than normal.
-        """
+        """Add a notice if a broker did not respond, or if the list is refreshed less often than normal."""
         note = Cell(text=f"{rows.unavailable_brokers_notice} {rows.refresh_interval_notice}".strip())
         return {**super().build_summary_cells(rows, selection, query, broker), "page.waiting": note}
 

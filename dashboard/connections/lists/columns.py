@@ -18,10 +18,7 @@ _STATES = {3: ("critical", "blocked"), 2: ("warning", "in flow control"), 1: ("b
 
 
 def render_state_cell(line: ConnectionRowData) -> Cell:
-    """Render the State cell, which shows the worst state among the row's connections.
-
-    If the row has several connections, the cell also shows how many are in that state.
-    """
+    """Render the worst state among the row's connections and, if there are several, how many are in that state."""
     if not line.worst_state_severity:
         if any(member.is_near_channel_limit for member in line.members):
             return Cell(text="Near channel limit", state="warning")
@@ -38,6 +35,7 @@ def _render_unacked_cell(line: ConnectionRowData) -> Cell:
     """Render the number of unacked messages next to the prefetch limit, such as `8 / 10`."""
     if math.isnan(unacked := line.get_metric("unacked")):
         return Cell(text=formats.UNKNOWN, unknown=line.explain_why_metric_is_unknown("unacked"))
+    # The limit is 0 without consumers, and infinite if prefetch is unlimited.
     limit = line.get_metric("room")
     if not limit:
         return Cell(text=formats.format_count(unacked) if unacked else "no consumers", zero=not unacked)
@@ -59,11 +57,7 @@ def _render_channels_cell(line: ConnectionRowData) -> Cell:
 
 
 def _build_two_line_cell_renderer(name: str, under: str, *, words: tuple[str, str], empty: str = "") -> Any:
-    """Return a function that renders two fields of a connection as two lines of one table cell.
-
-    A row can represent several connections. If they differ in a field, that line shows a count of the distinct values
-    instead.
-    """
+    """Return a renderer of two fields as two lines. If a row's connections differ in one, its line shows a count."""
 
     def render_cell(line: ConnectionRowData) -> StaticCell:
         first, second = line.list_distinct_values(name), line.list_distinct_values(under)

@@ -111,18 +111,12 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionRowData]):
     two_lines = True
 
     def load_rows(self, rights: Rights, all_facts: Sequence[VisibleBrokerState]) -> ConnectionRows:
-        """Fetch the connections from the brokers."""
         return fetch_connection_rows(rights, all_facts)
 
     def load_rows_for_first_render(self, rights: Rights, all_facts: Sequence[VisibleBrokerState]) -> ConnectionRows:
-        """Return the connections for the initial page load, without waiting for slow brokers.
-
-        A live update adds the missing connections later.
-        """
         return fetch_connection_rows(rights, all_facts, FIRST_PAINT_S)
 
     def filter_and_sort_rows(self, rows: ConnectionRows, query: ConnectionsQuery) -> Selection:
-        """Filter, group and sort the connections."""
         search = query.name.casefold()
         matches = [
             line
@@ -163,7 +157,6 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionRowData]):
         }
 
     def invalidate_cache(self, broker_id: int) -> None:
-        """Discard the broker's cached connections."""
         CONNECTED.invalidate(broker_id)
 
     def describe_operation_impact(self, lines: Sequence[ConnectionRowData]) -> str:
@@ -186,7 +179,6 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionRowData]):
         )
 
     def explain_why_list_is_incomplete(self, rows: ConnectionRows) -> str:
-        """Explain which brokers did not report their connections."""
         return rows.unavailable_brokers_notice
 
     def is_loading(self, rows: ConnectionRows) -> bool:

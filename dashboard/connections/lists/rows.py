@@ -38,30 +38,23 @@ class ConnectionRowData(BrokerRowData):
 
     @property
     def first_connection(self) -> ClientConnection:
-        """The row's first or only connection."""
         return self.members[0]
 
     @property
     def has_multiple_connections(self) -> bool:
-        """Whether the row represents more than one connection."""
         return len(self.members) > 1
 
     @property
     def key(self) -> str:
-        """A unique row ID, used to address the row in live updates."""
         return f"c{'s' if self.has_multiple_connections else ''}.{self.facts.id}.{self.handles[0]}"
 
     @property
     def worst_state_severity(self) -> int:
-        """The severity of the worst connection state in the row.
-
-        3 means blocked, 2 means in flow control, 1 means at the prefetch limit, and 0 means healthy.
-        """
+        """3 means blocked, 2 means in flow control, 1 means at the prefetch limit, and 0 means healthy."""
         return max(_get_connection_severity(member) for member in self.members)
 
     @property
     def border_color(self) -> str:
-        """The status color of the row's left border."""
         return _EDGES.get(self.worst_state_severity, "")
 
     def get_metric(self, name: str) -> float:
@@ -70,20 +63,15 @@ class ConnectionRowData(BrokerRowData):
         return sum(values) if values else math.nan
 
     def get_api_metric(self, measure: str) -> float:
-        """Return a metric for the API and CSV export."""
         return self.get_metric(measure)
 
     def explain_why_metric_is_unknown(self, measure: str) -> str:
-        """Return the reason that a metric is unknown."""
         return (
             f"RabbitMQ doesn’t count messages per connection for {self.first_connection.protocol or 'this protocol'}."
         )
 
     def matches_search_and_vhost(self, search: str, vhost: str) -> bool:
-        """Return whether the row matches the vhost filter and the search text.
-
-        The search covers the client name, user and host. The caller must casefold `search`.
-        """
+        """The search covers the client name, user and host. The caller must casefold `search`."""
         first = self.first_connection
         host = first.host if self.facts.sees_all_vhosts else ""
         return vhost in {"", first.vhost} and (
@@ -116,10 +104,7 @@ class ConnectionRows:
 
     @property
     def unavailable_brokers_notice(self) -> str:
-        """A notice listing the brokers that did not report their connections.
-
-        The reason is included only for users with access to the whole broker.
-        """
+        """The brokers that didn't report their connections. Showing the reason requires access to the whole broker."""
         details = []
         for facts, reading in self.readings:
             if reading is None:
@@ -147,7 +132,6 @@ class ConnectionRows:
         return f"Refreshed every {seconds:.0f} s to limit broker load." if seconds > _WORTH_A_WORD_S else ""
 
     def compute_sort_values(self, value: Callable[[ConnectionRowData], float]) -> Floats:
-        """Return a sort value for each row."""
         return np.array([value(line) for line in self.lines], dtype=np.float64)
 
 
@@ -177,10 +161,7 @@ def fetch_connection_rows(
 
 
 def group_by_client(lines: Iterable[ConnectionRowData]) -> list[ConnectionRowData]:
-    """Merge the connections of each client into one row, separately for each broker.
-
-    Within a row, unhealthy connections come first.
-    """
+    """Merge each client's connections on a broker into one row, with the unhealthy connections first."""
     groups: dict[tuple[int, str], list[ConnectionRowData]] = defaultdict(list)
     for line in lines:
         groups[line.broker_id, line.first_connection.client].append(line)

@@ -7,5 +7,4 @@ from django.utils.crypto import salted_hmac
 
 
 def hash_connection_name(connection: str) -> str:
-    """Return an opaque handle for a connection name."""
     return salted_hmac("connection", connection, algorithm="sha256").hexdigest()

@@ -24,10 +24,7 @@ _MOST_CHANNELS = 25
 
 @dataclass(frozen=True, slots=True)
 class ChannelRow:
-    """A row in a connection's channel table.
-
-    `limit` is the channel's total prefetch count. The rates `delivered` and `published` are empty strings if unknown.
-    """
+    """A row of the channel table. `limit` is the total prefetch count. An unknown rate is an empty string."""
 
     number: int
     queues: tuple[str, ...]
@@ -43,11 +40,7 @@ class ChannelRow:
 
 @dataclass(frozen=True, slots=True)
 class ConnectionPage:
-    """The data for a connection's page.
-
-    - `problem`: the error message, if the connection couldn't be fetched.
-    - `gone`: whether the connection has closed.
-    """
+    """A connection's page. `problem` is the error message of a failed request. `gone` is true once it has closed."""
 
     channels: tuple[ChannelRow, ...] = ()
     channel_count: int = 0
@@ -77,10 +70,7 @@ def build_connection_tiles(connection: ClientConnection) -> tuple[Tile, ...]:
 
 
 def fetch_connection_page(broker: Broker, connection: ClientConnection, *, sees_all_vhosts: bool) -> ConnectionPage:
-    """Fetch a connection's details from the broker.
-
-    The client's address and the node name are included only if the user can see all vhosts.
-    """
+    """Fetch a connection's details. The client's address and the node require access to all vhosts."""
     try:
         calls = OperationCalls(get_http_clients(broker).management)
         response = calls.fetch_json("connections", connection.name)

@@ -31,10 +31,7 @@ class FetchedConnections(FetchResult):
 
     @cached_property
     def channels(self) -> list[tuple[str, ClientConnection, ChannelInfo]]:
-        """A (connection handle, connection, channel) tuple for each channel.
-
-        The connection object in each tuple holds the statistics of that channel only.
-        """
+        """A (handle, connection, channel) tuple for each channel. The connection has only that channel's statistics."""
         handles = {connection.name: handle for handle, connection in self.connections_by_name_hash.items()}
         infos = {info.name: info for info in self.connection_infos}
         channels = [

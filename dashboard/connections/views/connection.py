@@ -46,11 +46,7 @@ def connection_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def _render_connection_not_found_page(request: HttpRequest, broker: Broker, *, is_known: bool) -> HttpResponse:
-    """Render the page for a connection that was not found.
-
-    Normally the page says that the connection is closed. Pass `is_known=False` if the broker's connections could not be
-    read, and the page says that instead.
-    """
+    """Report that the connection is closed or, without `is_known`, that the connections could not be read."""
     status = HTTPStatus.NOT_FOUND if is_known else HTTPStatus.OK
     return render(
         request, "connections/connection_missing.html", {"broker": broker, "is_known": is_known}, status=status

@@ -44,9 +44,7 @@ _AUDITED_NAMES: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The part of a bulk operation that applies to one vhost. Each batch has one audit log entry and is undone as a
-    whole.
-    """
+    """The part of a bulk operation in one vhost. It has one audit log entry, and is undone as a whole."""
 
     broker: Broker
     targets: Sequence[Mapping[str, Any]]

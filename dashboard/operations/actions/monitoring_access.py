@@ -63,10 +63,7 @@ def grant_monitoring_access(actor: Actor, broker: Broker, new_vhosts: Iterable[s
 
 
 def _add_blank_permissions_if_missing(client: Client, vhost: str, user: str) -> bool:
-    """Give a user access to a vhost with blank configure, write and read patterns.
-
-    Return True if the permissions were added, or False if the user already had permissions there. Raises BrokerError.
-    """
+    """Return whether permissions were added, which they aren't if the user already has some. Raises BrokerError."""
     url = build_api_url(client.endpoint, ["permissions", vhost, user])
     answer = client.get(url)
     missing = answer.status == HTTPStatus.NOT_FOUND

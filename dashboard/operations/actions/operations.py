@@ -126,10 +126,7 @@ def _warn_about_new_name(change: Change) -> tuple[str, ...]:
 def fetch_current_object_state(
     actor: Actor, broker: Broker, operation: Operation, names: Mapping[str, Any]
 ) -> Record | None:
-    """Fetch the current state of the object that an operation would edit.
-
-    Raises InvalidValuesError, RefusedError and ActionRefusedError.
-    """
+    """Fetch the object that an operation would edit. Raises InvalidValuesError, RefusedError and ActionRefusedError."""
     values = operation.validate_partial_input(names)
     require_permission(actor, broker, operation.name, operation, values)
     with failures.convert_broker_errors(actor.rights, broker):
@@ -186,10 +183,7 @@ def add_default_close_reason(actor: Actor, values: dict[str, Any]) -> dict[str, 
 
 @contextmanager
 def _audit_only_on_failure(actor: Actor, broker: Broker, operation: Operation, step: Step) -> Iterator[None]:
-    """Write an audit log entry only if the `with` block fails.
-
-    Use this for the checks that run before an operation, when the operation has no audit log entry yet.
-    """
+    """Write an audit log entry only if the block fails. This is for checks that run before the operation has one."""
     try:
         yield
     except BrokerError, ActionRefusedError:

@@ -21,10 +21,7 @@ _PROBLEMS_KEPT: Final = 500
 
 @dataclass(slots=True)
 class OperationTotals:
-    """Counts the outcomes of a list of broker operations as they run.
-
-    `deleted` is the total number of messages that they deleted. It is None if the number is unknown for any operation.
-    """
+    """Counts the outcomes of operations. `deleted` is the number of deleted messages, or None if any is unknown."""
 
     total: int
     states: Counter[str] = field(default_factory=Counter)
@@ -33,7 +30,6 @@ class OperationTotals:
     last_subject: str = ""
 
     def add_step_outcome(self, row: AuditStep) -> None:
-        """Add a step's outcome to the totals."""
         self.states[row.state] += 1
         self.last_subject = row.subject
         if row.problem:
@@ -50,7 +46,6 @@ class OperationTotals:
 
     @property
     def has_only_failed_steps(self) -> bool:
-        """Whether every attempted step failed."""
         return self.states[State.FAILED] == self.states.total()
 
     def describe_step_outcomes(self) -> list[str]:
@@ -77,10 +72,7 @@ def run_steps(
     *,
     with_undo: bool = True,
 ) -> None:
-    """Run a list of broker operations and add their outcomes to `report`.
-
-    A failed operation doesn't stop the others, unless the broker has become unreachable.
-    """
+    """Run operations and add their outcomes to `report`. A failure stops the rest only if the broker is unreachable."""
     for position, step in enumerate(steps):
         if running is not None:
             running.raise_if_stop_requested()
@@ -95,10 +87,7 @@ def run_steps(
 
 
 def get_job_error_formatter(running: RunningJob) -> Callable[[BrokerError], str]:
-    """Return a function that turns a broker error into the message shown on a job.
-
-    If the user who started the job has access to only some vhosts, the message is generic, to hide the broker's URL.
-    """
+    """Return a job's error formatter. It hides the broker's URL from a user with access to only some vhosts."""
     if running.params["whole"]:
         return lambda error: error.detail
     return lambda _error: "The broker rejected the request or is unreachable."

@@ -55,10 +55,7 @@ class UnverifiedChangeError(OutcomeUnknownError):
 
 
 class StepRunner:
-    """Runs a series of broker operations (steps) and records each one in the audit log.
-
-    The caller must check the user's permission first.
-    """
+    """Runs operations (steps) and records each in the audit log. The caller must check the user's permission first."""
 
     def __init__(
         self, broker: Broker, entry_id: int, allowance: Allowance, counter: QueueCounter | None = None
@@ -115,10 +112,7 @@ class StepRunner:
     def run_step_catching_errors(
         self, position: int, step: Step, explain: Callable[[BrokerError], str], *, with_undo: bool = True
     ) -> tuple[AuditStep, bool]:
-        """Run one broker operation. If it fails, record the error in the audit log instead of raising it.
-
-        Return a tuple of the audit record and whether the broker is still reachable.
-        """
+        """Run an operation, recording any error in the audit log. Return its record and whether the broker responds."""
         reachable = True
         try:
             return self.run(position, step, with_undo=with_undo), True
@@ -168,11 +162,7 @@ class StepRunner:
         return self._mark_audit_step_done(AuditStep.objects.get(entry=self.entry_id, position=position))
 
     def _mark_audit_step_done(self, row: AuditStep) -> AuditStep:
-        """Mark an operation's audit record as done.
-
-        This also stores a hash of each affected object's state, so that an undo can tell whether the object has changed
-        since.
-        """
+        """Also store a hash of each affected object, so that an undo can tell whether it has changed since."""
         undo = [entry.step for entry in decrypt_undo_steps(row)]
         try:
             row.sealed_undo = encrypt_undo_steps([UndoStep(step, self._fetch_object_state_hash(step)) for step in undo])
@@ -196,10 +186,7 @@ class StepRunner:
         return "" if OPERATIONS[step.operation].kind in _UNCHANGEABLE else self.calls.fetch_object_hash(step)
 
     def _verify_loss_was_confirmed(self, step: Step) -> tuple[tuple[Loss, ...], int | None]:
-        """Count the messages that an operation would delete, per queue and in total.
-
-        Raises MoreThanConfirmedError if the operation would delete more than the user confirmed.
-        """
+        """Count the messages lost, per queue and in total. Raises MoreThanConfirmedError above the confirmed count."""
         try:
             losses = count_messages_lost_by_steps(self.counter, [step])
         except BrokerError:
@@ -237,10 +224,7 @@ class StepRunner:
     def _wait_until_change_is_applied(
         self, change: Change, step: Step, row: AuditStep, error: OutcomeUnknownError
     ) -> None:
-        """Wait briefly to see whether the broker applied a change even though the request timed out.
-
-        Raises UnverifiedChangeError if the change doesn't appear.
-        """
+        """Wait briefly for a change whose request timed out. Raises UnverifiedChangeError if it doesn't appear."""
         row.state, row.problem = State.UNKNOWN, error.detail
         row.save()
         before = compute_state_digest(change.operation, change.record) if can_verify_operation(change.operation) else ""
@@ -252,10 +236,7 @@ class StepRunner:
         raise UnverifiedChangeError(error, before) from error
 
     def _resume_interrupted_step(self, row: AuditStep, step: Step) -> AuditStep:
-        """Retry an operation that a crash interrupted.
-
-        If repeating it could delete messages, it isn't retried, and its outcome is recorded as unknown.
-        """
+        """Retry an operation that a crash interrupted. If that could delete messages, record an unknown outcome."""
         operation = OPERATIONS[step.operation]
         try:
             change = self.calls.prepare_change(step)
@@ -295,10 +276,7 @@ def can_verify_operation(operation: Operation) -> bool:
 
 
 def has_object_changed(calls: OperationCalls, step: Step, state_before: str) -> bool:
-    """Query the broker and return whether the object that `step` acts on has changed.
-
-    `state_before` is a hash of the object's earlier state. If the query fails, return False.
-    """
+    """Return whether the step's object no longer has the hash `state_before`, or False if the request fails."""
     try:
         return calls.fetch_object_hash(step) != state_before
     except BrokerError as error:

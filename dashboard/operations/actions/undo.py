@@ -98,10 +98,7 @@ def undo_audit_entry(
 
 
 def run(running: RunningJob) -> None:
-    """Undo an action in a background job.
-
-    If any step doesn't succeed, the job is marked as failed, which lets the user try the undo again.
-    """
+    """Undo an action in a background job. The job fails unless every step succeeds, so that the user can try again."""
     job, params = running.job, running.params
     entry = AuditEntry.objects.filter(pk=params["entry"]).first()
     if job.broker is None or job.audit_id is None or entry is None:
@@ -148,10 +145,7 @@ def _get_entry_vhost_and_name(entry: AuditEntry) -> dict[str, str]:
 
 
 def _find_most_privileged_operation(steps: Sequence[Step]) -> Operation:
-    """Return the operation in `steps` that needs the highest permission.
-
-    The user must have that permission to run the undo.
-    """
+    """Return the operation that needs the highest permission, which the user must have to run the undo."""
     operations = [OPERATIONS[step.operation] for step in steps]
     if any(operation.name == "exchange.declare" for operation in operations):
         # A user who could delete an exchange may also restore its topic permissions.

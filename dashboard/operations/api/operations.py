@@ -83,7 +83,6 @@ def undo_operation(request: HttpRequest, broker_id: int, body: Undo) -> Done:
 
 
 def build_operation_schema(operation: Operation) -> type[Schema]:
-    """Build the request body schema for an operation."""
     fields: dict[str, Any] = {}
     for field in operation.fields:
         kind = Literal[field.choices] if field.choices else accept_text_in_operation(_TYPES[field.kind], field)

@@ -31,10 +31,7 @@ class _JsonField(shared.Text):
 
 
 class OperationForm(Form):
-    """The form for a broker operation.
-
-    Use `parse_submitted_values` to read submitted values, and `build_for_display` to render the form.
-    """
+    """The form for an operation. Read it with `parse_submitted_values`, and render it with `build_for_display`."""
 
     def __init__(self, specs: Sequence[Field], data: Mapping[str, Any] | None = None, **kwargs: Any) -> None:
         super().__init__(data, **kwargs)
@@ -91,10 +88,7 @@ class OperationForm(Form):
 
     @property
     def field_rows(self) -> list[tuple[forms.BoundField, bool]]:
-        """A (field, is_collapsed) pair for each field.
-
-        A field is collapsed if it holds optional JSON, such as queue arguments, and has no value or error.
-        """
+        """(field, is_collapsed) pairs. Optional JSON, such as arguments, is collapsed without a value or error."""
         optional = {spec.name for spec in self.specs if spec.kind is FieldKind.OBJECT and not spec.is_required}
         return [
             (field, field.name in optional and not field.is_hidden and not field.value() and not field.errors)

@@ -30,10 +30,7 @@ def format_default_value(field: Field) -> str:
 
 
 def parse_entered_values(operation: Operation, posted: Mapping[str, str]) -> dict[str, Any]:
-    """Parse and validate the submitted form for creating or deleting a RabbitMQ object.
-
-    Raises InvalidValuesError if a value is invalid.
-    """
+    """Parse and validate the form that creates or deletes an object. Raises InvalidValuesError."""
     filled = [field for field in operation.fields if field.kind is FieldKind.FLAG or posted.get(field.name)]
     return operation.validate_input_with_defaults(OperationForm.parse_submitted_values(filled, posted))
 
@@ -64,10 +61,7 @@ def parse_edited_values(
 
 
 def is_field_unchanged(field: Field, posted: str, shown: str) -> bool:
-    """Return whether a submitted value equals the displayed one.
-
-    Line breaks are ignored because browsers alter them.
-    """
+    """Return whether a submitted value equals the displayed one, ignoring line breaks, which browsers alter."""
     if field.kind is FieldKind.FLAG:
         return (posted.lower() in YES) == (shown in YES)
     return posted.replace("\r", "").replace("\n", "") == shown.replace("\r", "").replace("\n", "")

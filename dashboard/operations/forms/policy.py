@@ -44,10 +44,7 @@ def _parse_value(key: str, text: str) -> Any:
 
 
 def _format_value(key: str, value: Any) -> str:
-    """Format a policy value as text for the form. This is the inverse of `_parse_value`.
-
-    A string is quoted if it could be mistaken for another type, such as "10" or "true".
-    """
+    """The inverse of `_parse_value`. A string is quoted if it looks like another type, such as "10" or "true"."""
     if isinstance(value, float) and not value.is_integer():
         return format_number(value)
     try:

@@ -77,7 +77,6 @@ def count_messages_at_risk(broker: Broker, steps: Sequence[Step], *, patient: bo
 
 
 def count_messages_lost_by_deleting_vhost(broker: Broker, vhost: str, *, patient: bool = False) -> tuple[Loss, ...]:
-    """Count the messages that deleting a vhost would destroy."""
     with QueueCounter(broker, patient=patient) as counter:
         exchanges = counter.calls.fetch_json("exchanges", vhost, disable_stats="true") or ()
         delayed = [row["name"] for row in exchanges if row["type"] == "x-delayed-message"]
@@ -184,10 +183,7 @@ def _count_messages_lost_by_deleting_user(counter: QueueCounter, user: str) -> I
 def _count_messages_lost_by_stopping_shovels(
     counter: QueueCounter, vhost: str, steps: Sequence[Step]
 ) -> Iterator[Loss]:
-    """Count the messages that would be lost by stopping or editing the shovels named in `steps`.
-
-    If a shovel reads from a temporary queue, RabbitMQ deletes that queue when the shovel disconnects.
-    """
+    """RabbitMQ deletes a shovel's temporary source queue when the shovel is stopped or edited, and so disconnects."""
     # Permission to restart a shovel doesn't include seeing the other vhosts that it reads from.
     sees_all = {
         f"Shovel {step.values['name']}": step.operation != "shovel.restart"
@@ -204,10 +200,7 @@ def _count_messages_lost_by_stopping_shovels(
 
 
 def _count_messages_lost_by_disconnect(counter: QueueCounter, vhost: str, connections: set[str]) -> Iterator[Loss]:
-    """Count the messages that would be lost if these connections were closed.
-
-    RabbitMQ deletes an exclusive or auto-delete queue when the last connection that uses it closes.
-    """
+    """RabbitMQ deletes an exclusive or auto-delete queue when the last connection that uses it closes."""
     temporary = [
         queue for queue in counter.get_queues(vhost).values() if _is_temporary(queue) and queue.get("messages") != 0
     ]

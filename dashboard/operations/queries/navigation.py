@@ -36,10 +36,7 @@ def list_allowed_vhosts(rights: Rights, broker_id: int, operation: Operation) ->
 
 
 def get_operation_target_url(broker_id: int, operation: Operation, values: Mapping[str, Any]) -> str:
-    """Return the URL of the object that an operation acts on.
-
-    If `values` doesn't name an object, return the URL of the list page for that kind of object.
-    """
+    """Return the URL of the object that an operation acts on, or of the list of its kind if `values` names none."""
     vhost, name = values.get("vhost", ""), values.get("name", "")
     match operation.kind:
         case "queue" | "replica" if name:

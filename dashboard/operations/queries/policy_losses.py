@@ -76,10 +76,7 @@ def count_messages_lost_by_policy_edits(
 def _count_dropped_messages(
     counter: QueueCounter, queue: Record, limits: Mapping[str, float]
 ) -> tuple[int | None, str]:
-    """Return how many messages a queue could lose under a policy's new limits, and an explanation.
-
-    The number is an upper bound.
-    """
+    """Return the most messages that a queue could lose under a policy's new limits, and an explanation."""
     # A classic queue's totals in the list are live.
     if queue.get("type") == "classic" and queue.get("messages") == 0:
         return 0, ""

@@ -40,11 +40,7 @@ _MARGIN: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class QueueCount:
-    """A queue's message and consumer counts, with None for unknown values.
-
-    `is_live` is false if the count of ready messages may be a few seconds old, because it came from RabbitMQ's
-    statistics.
-    """
+    """A queue's counts, with None if unknown. Without `is_live`, `ready` is from statistics a few seconds old."""
 
     ready: int | None
     unacked: int | None
@@ -85,7 +81,6 @@ class QueueCounter:
         self.close()
 
     def close(self) -> None:
-        """Close the AMQP connection."""
         if self._connection is not None:
             self._connection.close()
         self._connection = self._channel = self._vhost = None
@@ -145,10 +140,7 @@ class QueueCounter:
         )
 
     def get_consumer_connections(self, vhost: str) -> dict[str, list[str]]:
-        """Map each queue in a vhost to the connection names of its consumers.
-
-        If RabbitMQ hasn't reported a consumer's connection yet, the name is an empty string.
-        """
+        """Map each queue to the connection names of its consumers. A name that isn't reported yet is empty."""
 
         def fetch_consumers() -> dict[str, list[str]]:
             by_queue = defaultdict(list)

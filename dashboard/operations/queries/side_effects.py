@@ -17,10 +17,7 @@ from dashboard.operations.queries.effects import format_name_list
 
 @dataclass(slots=True)
 class SideEffects:
-    """The bindings and exchanges that RabbitMQ removes automatically when an object is deleted.
-
-    `unrestorable` names those that Warren couldn't recreate if the user undoes the deletion.
-    """
+    """The bindings and exchanges that a deletion also removes. `unrestorable` names those that undo can't recreate."""
 
     bindings: list[Record] = field(default_factory=list)
     exchanges: list[str] = field(default_factory=list)
@@ -36,10 +33,7 @@ class SideEffects:
             yield f"RabbitMQ will also delete {count} with no bindings left: {format_name_list(self.exchanges)}."
 
     def describe_unrestorable_objects(self) -> str:
-        """Return a sentence listing the objects that couldn't be restored, or "" if there are none.
-
-        The sentence starts with a space, so that it can be appended to other text.
-        """
+        """Return a sentence with a leading space, for appending to other text, or "" if undo restores everything."""
         return (
             f" Undo can't restore binary arguments: {format_name_list(self.unrestorable)}." if self.unrestorable else ""
         )

@@ -14,10 +14,7 @@ _LIMIT: Final = 1000
 def suggest_form_field_values(
     broker_id: int, operation: Operation, texts: Mapping[str, str], *, skip: Collection[str]
 ) -> dict[str, Sequence[str]]:
-    """Return autocomplete suggestions for an operation's form, keyed by field name.
-
-    The caller must check that the user has access to the vhost.
-    """
+    """Return autocomplete suggestions by field name. The caller must check that the user has access to the vhost."""
     if operation.name == "exchange.declare":
         return {"type": ("direct", "fanout", "topic", "headers")}
     if operation.kind != "binding" or not texts.get("vhost"):

@@ -77,11 +77,7 @@ class FormState:
         return "" if self.initial is None else json.dumps(self.initial)
 
     def fill_missing_values(self, *, from_broker: bool) -> None:
-        """Fill in the form fields that have no value yet.
-
-        The values come from the object on the broker if `from_broker` is true and the object exists. Otherwise,
-        defaults are used.
-        """
+        """Fill in the missing values from the existing object if `from_broker` is true, and otherwise from defaults."""
         try:
             self.initial = self._read_current_values_from_broker() if from_broker else None
         except (InvalidValuesError, ActionRefusedError) as error:
@@ -99,7 +95,6 @@ class FormState:
             return None
 
     def add_error(self, error: InvalidValuesError | ActionRefusedError, *, is_unavailable: bool = False) -> None:
-        """Record an error to show in the form."""
         if isinstance(error, InvalidValuesError):
             self.errors = error.errors
         elif isinstance(error.__cause__, MissingEndError):
@@ -108,10 +103,7 @@ class FormState:
             self.problem, self.is_unavailable = str(error), is_unavailable
 
     def submit(self, consent: Consent) -> operations.OperationResult | None:
-        """Run the submitted operation and return its result, or None if the user saved an edit without changes.
-
-        Errors are not caught here.
-        """
+        """Run the operation, or return None if the user saved an edit without changes. Errors are not caught here."""
         values = self._parse_posted_values()
         if self.initial is not None and len(values) == len(self.operation.identifying_fields):
             return None

@@ -140,10 +140,7 @@ def _list_read_only_fields(
 
 @require_safe
 def operation_list_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """List the operations that create or change objects.
-
-    Delete operations are not listed, because they are on the page of the object to delete.
-    """
+    """List the operations that create or change objects. Deletions are on the page of the object to delete."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     [facts] = list_broker_states(rights, clock.now_ms(), [broker.pk])
@@ -160,10 +157,7 @@ def operation_list_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_http_methods(["GET", "POST"])
 def undo_operation(request: HttpRequest, broker_id: int, entry_id: int) -> HttpResponse:
-    """Show what undoing an action from the audit log would do, and undo it on POST.
-
-    If undoing the action is destructive, the user must confirm it.
-    """
+    """Show what undoing an audited action would do, and undo it on POST. A destructive undo needs confirmation."""
     broker, actor = get_broker_or_404(get_request_rights(request), broker_id), get_request_actor(request)
     back = (
         sanitize_local_path(request.POST.get("back", ""))

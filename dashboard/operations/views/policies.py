@@ -45,16 +45,12 @@ def _load_policies(rights: Rights, broker: Broker, vhost: str, *, live_targets: 
 
 
 def _get_policy_kind(params: QueryDict) -> str:
-    """Return `operator_policy` if the URL has `kind=operator`, or else `policy`."""
     return "operator_policy" if params.get("kind") == "operator" else "policy"
 
 
 @require_safe
 def policy_list(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """List the policies in the selected vhost, or in all vhosts.
-
-    If the query string has a queue name, also show which policies match that name.
-    """
+    """List the policies of one vhost or all. If the URL names a queue, also show which policies match it."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhost, queue = request.GET.get("vhost", ""), request.GET.get("queue", "")

@@ -45,12 +45,10 @@ class ExchangeRowData(BrokerRowData):
 
     @property
     def key(self) -> str:
-        """A unique row ID, used to address the row in live updates."""
         return build_exchange_key(self.facts.id, self.exchange.slot)
 
     @property
     def at_ms(self) -> int | None:
-        """When the metrics were collected, in Unix milliseconds."""
         return self.facts.at_ms
 
     @property
@@ -68,7 +66,6 @@ class ExchangeRowData(BrokerRowData):
         return self.figures[measure] if self.facts.has_fresh_data else math.nan
 
     def explain_why_metric_is_unknown(self, measure: str) -> str:
-        """Return the reason that a metric is unknown."""
         reason = explain_why_metric_is_unknown(Kind.EXCHANGE, measure, self.facts.unknown)
         return reason or cell_builders.explain_missing_data(self.facts)
 
@@ -279,7 +276,6 @@ class Exchanges(Listing[ExchangesQuery, Lines, ExchangeRowData]):
         )
 
     def list_empty_columns(self, rows: Lines) -> Collection[str]:
-        """Return the columns that have no value for any exchange."""
         has_value = {
             "features": any(_render_features_cell(line).tags for line in rows),
             "messages_delayed": any(line.detail.type == DELAYED_TYPE for line in rows),

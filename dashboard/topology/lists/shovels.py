@@ -49,10 +49,7 @@ _HIDDEN_REASON = "Viewing the reason requires access to the whole broker."
 
 @dataclass(frozen=True, kw_only=True)
 class FetchedLinks(FetchResult):
-    """The shovels and federation links fetched from a broker.
-
-    `missing` names the management plugins that are needed to list them but are not enabled.
-    """
+    """A broker's shovels and federation links. `missing` names the disabled plugins that are needed to list them."""
 
     links: tuple[Link, ...] = ()
     missing: tuple[str, ...] = ()
@@ -95,17 +92,14 @@ class LinkRowData(BrokerRowData):
 
     @property
     def key(self) -> str:
-        """A unique ID for the table row, used to address its values in live updates."""
         link = self.link
         return f"l.{self.facts.id}.{hash_connection_name(f'{link.kind} {link.vhost} {link.id} {link.node}')[:20]}"
 
     def get_api_metric(self, measure: str) -> float:
-        """Return a metric, or NaN if it is unknown."""
         value = getattr(self.link, measure)
         return math.nan if value is None else float(value)
 
     def explain_why_metric_is_unknown(self, measure: str) -> str:
-        """Explain why one of the message counts of this shovel or federation link is unavailable."""
         if self.link.kind is LinkKind.FEDERATION:
             return "RabbitMQ doesn’t count messages for federation links."
         return "The shovel is stopped or has no message limit." if measure == "remaining" else "Not reported."
@@ -113,11 +107,7 @@ class LinkRowData(BrokerRowData):
 
 @dataclass
 class ShovelListData:
-    """The data for the shovel list.
-
-    - `lines`: the shovels and federation links that the user can see.
-    - `readings`: each broker with the result of querying it.
-    """
+    """The visible shovels and federation links (`lines`), and each broker's response (`readings`)."""
 
     lines: list[LinkRowData]
     readings: list[tuple[VisibleBrokerState, FetchedLinks | None]]
@@ -151,8 +141,6 @@ def _render_state_cell(line: LinkRowData) -> Cell:
 
 
 def _build_source_or_target_renderer(side: str) -> Callable[[LinkRowData], StaticCell]:
-    """Return a cell renderer for a link's source or target."""
-
     def render_cell(line: LinkRowData) -> StaticCell:
         uri = getattr(line.link, f"{side}_uri")
         return StaticCell(getattr(line.link, side) or "unknown", sub=uri or "this broker")
@@ -239,11 +227,9 @@ class Shovels(Listing[ShovelsQuery, ShovelListData, LinkRowData]):
     two_lines = True
 
     def load_rows(self, rights: Rights, all_facts: Sequence[VisibleBrokerState]) -> ShovelListData:
-        """Fetch the shovels and federation links from the brokers."""
         return _fetch_link_rows(rights, all_facts, PATIENCE_S)
 
     def load_rows_for_first_render(self, rights: Rights, all_facts: Sequence[VisibleBrokerState]) -> ShovelListData:
-        """Return the shovels and links without waiting for slow brokers."""
         return _fetch_link_rows(rights, all_facts, FIRST_PAINT_S)
 
     def filter_and_sort_rows(self, rows: ShovelListData, query: ShovelsQuery) -> Selection:
@@ -273,7 +259,6 @@ class Shovels(Listing[ShovelsQuery, ShovelListData, LinkRowData]):
         return operation.kind == line.link.kind
 
     def invalidate_cache(self, broker_id: int) -> None:
-        """Discard the broker's cached shovels and links."""
         LINKS.invalidate(broker_id)
 
     def build_row(self, line: LinkRowData, *, several: bool) -> Row:
@@ -292,7 +277,6 @@ class Shovels(Listing[ShovelsQuery, ShovelListData, LinkRowData]):
         return all(reading is None and facts.has_fresh_data for facts, reading in rows.readings)
 
     def explain_why_list_is_incomplete(self, rows: ShovelListData) -> str:
-        """Explain which brokers did not report their shovels and links, and why."""
         details = []
         for facts, reading in rows.readings:
             if reading is None:
@@ -315,10 +299,7 @@ def list_shovels_and_federation_links(rights: Rights, facts: VisibleBrokerState,
 
 
 def _get_queue_or_exchange_url(line: LinkRowData) -> str:
-    """Return the URL of the local queue or exchange that a shovel or federation link uses.
-
-    If there is none, return the URL of the queue list.
-    """
+    """Return the URL of the local queue or exchange that a link uses, or of the queue list if there is none."""
     kind, name = line.link.local_queue_or_exchange or ("", "")
     if not name:
         return build_queue_list_url(line.broker_id, vhost=line.link.vhost)
@@ -335,10 +316,7 @@ def _get_edit_url(rights: Rights, broker_id: int, link: Link) -> str:
 
 
 def _redact_hosts(link: Link) -> Link:
-    """Return a copy of a shovel or federation link with its URIs and failure reason hidden.
-
-    Only users with access to the whole broker may see those details.
-    """
+    """Hide a link's URIs and failure reason, which require access to the whole broker."""
     source, target = ("another broker" if uri else "" for uri in (link.source_uri, link.target_uri))
     reason = _HIDDEN_REASON if link.reason else ""
     return replace(link, reason=reason, source_uri=source, target_uri=target)

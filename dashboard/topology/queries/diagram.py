@@ -47,10 +47,7 @@ class NodeStyle:
 
 @dataclass(frozen=True, slots=True)
 class Box:
-    """The box drawn for a node in the topology diagram.
-
-    `number` is the box's ID, and `label` is the node's name, truncated to fit the box.
-    """
+    """The box drawn for a node. `number` is its ID, and `label` is the node's name, truncated to fit."""
 
     number: int
     x: int
@@ -67,7 +64,6 @@ class Box:
 
     @property
     def text_x(self) -> int:
-        """The x coordinate of the name and detail text."""
         return self.x + 29
 
     @property
@@ -104,12 +100,10 @@ class Line:
 
     @property
     def label_x(self) -> int:
-        """The label's left edge."""
         return self.x - self.label_width // 2
 
     @property
     def label_y(self) -> int:
-        """The label's top edge."""
         return self.y - 9
 
     @property
@@ -270,10 +264,7 @@ def _format_edge_label(edge: Edge) -> tuple[str, str]:
 
 
 def _append_rate_to_edge_label(edge: Edge, key: tuple[str, str], into: Callable[[str], float]) -> tuple[str, str]:
-    """Return an edge's label and tooltip with the target queue's incoming message rate appended.
-
-    Use this only if no other edge leads to the queue, so that the queue's rate is also the edge's rate.
-    """
+    """Append the target queue's incoming rate, which is the edge's rate only if no other edge leads to the queue."""
     to_queue = edge.way is Way.BINDING and edge.target.kind is Kind.QUEUE and edge.target.group is None
     rate = into(edge.target.name) if to_queue else math.nan
     if not rate > 0:

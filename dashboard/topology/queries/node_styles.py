@@ -30,10 +30,7 @@ _PLURALS = {Kind.QUEUE: "queues", Kind.RETRY: "retries", Kind.PUBLISHER: "publis
 
 
 class NodeStyler:
-    """A callable that returns the text, link and color for a node in the topology diagram.
-
-    `address` holds the current page's query parameters.
-    """
+    """A callable that returns a diagram node's text, link and color. `address` holds the page's query parameters."""
 
     def __init__(
         self,

@@ -52,10 +52,7 @@ class Answers:
 
 
 def parse_route_query(query: Mapping[str, str]) -> RouteQuery:
-    """Parse a routing query from URL parameters.
-
-    The query traces a message only if an exchange, a routing key or headers are given.
-    """
+    """Parse URL parameters. A message is traced only if an exchange, a routing key or headers are given."""
     is_traced = any(query.get(name) for name in ("exchange", "key", "headers"))
     exchange = to_amqp_exchange_name(query.get("exchange", "")) if is_traced else None
     return RouteQuery(exchange, query.get("key", ""), query.get("headers", ""), query.get("queue", ""))

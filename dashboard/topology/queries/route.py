@@ -16,10 +16,7 @@ _STEPS = 12
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One exchange on a message's route.
-
-    `binding` describes the binding that the message follows. It is empty if the binding matches every message.
-    """
+    """An exchange on a message's route. `binding` describes the binding taken, or is empty if it matches everything."""
 
     exchange: str
     binding: str
@@ -56,10 +53,7 @@ class MissedBinding:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The route of a traced message.
-
-    `count` is the number of queues that receive the message, and `reached` lists the first few of them.
-    """
+    """The route of a traced message. `count` queues receive it, and `reached` lists the first few."""
 
     journey: MessageTrace
     count: int
@@ -70,7 +64,6 @@ class Route:
 
     @property
     def omitted_queue_count(self) -> int:
-        """The number of queues that are not shown."""
         return self.count - len(self.reached)
 
 
@@ -117,9 +110,7 @@ def build_route(topology: Topology, journey: MessageTrace) -> Route:
 def _describe_dead_letter_chain(
     deaths: dict[tuple[str, str], DeadLetterStep], queue: str, key: str
 ) -> tuple[tuple[str, str], ...]:
-    """Describe where a message goes if a queue dead-letters it, as one (severity, text) pair for each queue on
-    the way.
-    """
+    """Return a (severity, text) pair for each queue that a message passes through once it is dead-lettered."""
     fates: list[tuple[str, str]] = []
     waiting = [(queue, key, False)]
     visited = {(queue, key)}

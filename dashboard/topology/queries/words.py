@@ -23,10 +23,7 @@ def describe_binding(place: Destination, exchange_type: str) -> str:
 
 
 def describe_dead_letter_outcome(fate: DeadLetterStep, *, is_dead_letter: bool) -> tuple[str, str]:
-    """Describe what happens to a message that fails in a queue.
-
-    Return a (severity, text) pair. The severity is "critical" if a misconfiguration would lose the message.
-    """
+    """Return (severity, text) for a failed message. The severity is "critical" if a misconfiguration would lose it."""
     queue = fate.queue
     if fate.end is End.NEVER:
         return "", f"{queue} is a stream, so messages stay until the retention policy removes them."

@@ -23,10 +23,7 @@ _BROKER_EVERY_S = 3
 
 
 def run_load_test(running: RunningJob) -> None:
-    """Run a load test.
-
-    Raises JobFailedError if the test fails. An interrupted test can't be resumed, so it raises the same error.
-    """
+    """Run a load test. Raises JobFailedError if it fails or was interrupted, because a test can't be resumed."""
     job = running.job
     if job.interruptions or running.progress:
         raise JobFailedError(INTERRUPTED)
@@ -77,10 +74,7 @@ def summarize_load_test(total: ClientCounters, load: LoadTestSettings) -> str:
 
 
 def _read_broker_metrics_since(broker: Broker, began_ms: int) -> list[dict[str, float]]:
-    """Return the broker's metrics since `began_ms` at full resolution.
-
-    The load test keeps its own copy, because the metric history is later downsampled.
-    """
+    """Return the metrics at full resolution. The load test keeps a copy, because the history is later downsampled."""
     nodes = list(broker.objects_seen.filter(kind=Kind.NODE, gone_ms=None).values_list("slot", flat=True))
     sources = (
         (Kind.BROKER, [0], ["publish_rate", "deliver_rate", "ready", "unacked"]),

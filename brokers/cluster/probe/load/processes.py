@@ -61,10 +61,7 @@ def generate_load(endpoint: Endpoint, url: str, load: LoadTestSettings) -> Gener
 
 
 def _collect_client_counters(pipes: Sequence[Pipe]) -> ClientCounters:
-    """Receive each client's counters and return their sum.
-
-    CPU time is not summed. The result holds the CPU time of the busiest client.
-    """
+    """Receive each client's counters and return their sum. The CPU time is that of the busiest client."""
     total, busiest_s = ClientCounters(), 0.0
     for pipe in pipes:
         if not pipe.poll(_ANSWER_S):

@@ -38,7 +38,6 @@ class LoadTestRun:
 
     @property
     def settings(self) -> LoadTestSettings:
-        """The test's settings."""
         return LoadTestSettings(**{name: value for name, value in self.job.params.items() if name != "number"})
 
     @property
@@ -69,7 +68,6 @@ class LoadTestRun:
 
     @property
     def metrics_by_second(self) -> list[LoadFigures]:
-        """The metrics for each second of the test."""
         return [LoadFigures(**second) for second in self.job.progress.get("seconds", ())]
 
     @property

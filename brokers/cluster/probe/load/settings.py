@@ -24,7 +24,6 @@ class NumberSetting:
 
     @property
     def error_message(self) -> str:
-        """The error message for an invalid value."""
         return f"{self.label} must be a whole number from {self.least:,} to {self.most:,}."
 
 

@@ -11,7 +11,6 @@ _PER_E = 100
 
 
 def compute_histogram_buckets(latencies_ns: Iterable[int]) -> list[int]:
-    """Return the histogram bucket for each latency."""
     return [round(log(latency) * _PER_E) if latency > 0 else 0 for latency in latencies_ns]
 
 
@@ -62,7 +61,6 @@ class ClientCounters:
     error: str = ""
 
     def add(self, other: ClientCounters) -> None:
-        """Add the counts from `other` to these counts."""
         self.sent += other.sent
         self.nacked += other.nacked
         self.deliveries.update(other.deliveries)
@@ -71,10 +69,7 @@ class ClientCounters:
         self.blocked = self.blocked or other.blocked
 
     def compute_metrics(self, seconds: int, *, with_confirms: bool) -> LoadFigures:
-        """Return the message counts, latency percentiles and CPU usage for a period of `seconds`.
-
-        If `with_confirms` is false, the confirmed and nacked counts are None.
-        """
+        """Return the metrics for a period of `seconds`. Without confirms, the confirmed and nacked counts are None."""
         return LoadFigures(
             sent=self.sent,
             received=self.deliveries.total(),

@@ -77,10 +77,7 @@ def load_poll_state(facts: VisibleBrokerState) -> PollState | None:
 
 
 def build_polling_summary(poll: PollState, now_ms: int, snapshot: LatestSnapshot | None) -> PollingSummary:
-    """Summarize how a broker is polled, given its poll state and latest snapshot.
-
-    Load `poll` with `select_related("broker")` to avoid an extra query.
-    """
+    """Summarize how a broker is polled. Load `poll` with `select_related("broker")` to avoid an extra query."""
     health = build_collector_health(poll, poll.broker.cadence_s)
     tick = health.tick
     often = f"every {formats.format_duration(health.cadence_ms / 1000)}"
@@ -167,10 +164,7 @@ def _format_polling_stats(at: str, read: MetricGroupFetch, now_ms: int) -> Cells
 
 
 def _has_value_for_metric(snapshot: LatestSnapshot | None, name: str) -> bool:
-    """Return whether the snapshot has a value of this metric for at least one object.
-
-    Values carried over from an earlier poll count too. `name` has the form `kind.metric`.
-    """
+    """Return whether any object has a value of the metric `kind.metric`, even one from an earlier poll."""
     kind, _, metric = name.partition(".")
     if snapshot is None or kind not in set(Kind):
         return False

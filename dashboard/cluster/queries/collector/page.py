@@ -31,8 +31,6 @@ STATES = {
 
 @dataclass(frozen=True, slots=True)
 class CollectorRow:
-    """One broker on the collector's page."""
-
     id: int
     name: str
     state: BrokerState

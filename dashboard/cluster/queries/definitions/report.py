@@ -12,10 +12,7 @@ _MAX_LINE: Final = 2000
 
 
 def has_drift(comparison: Comparison, *, ignore_extra: bool = False) -> bool:
-    """Return whether the broker's definitions differ from a definitions file.
-
-    An entry in the file that can't be imported also counts as a difference.
-    """
+    """Return whether the broker differs from a definitions file. An entry that can't be imported counts too."""
     statuses = [status for status in Status if not (ignore_extra and status is Status.EXTRA)]
     return bool(comparison.filter_by_status(*statuses) or comparison.unimportable_entries)
 
@@ -33,7 +30,6 @@ def summarize_comparison(comparison: Comparison) -> str:
 
 
 def iter_report_lines(comparison: Comparison) -> Iterator[str]:
-    """Yield the lines of a text report that lists the differences."""
     for status in Status:
         for difference in comparison.filter_by_status(status):
             where = f" in {difference.vhost}" if difference.vhost else ""

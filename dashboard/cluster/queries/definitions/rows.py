@@ -15,10 +15,7 @@ _MAX_ROWS: Final = 600
 
 @dataclass(frozen=True, slots=True)
 class DifferenceRow:
-    """A checkbox for one difference between a definitions file and the broker.
-
-    If a list of differences is truncated, one extra checkbox selects all the hidden ones. That row has `is_rest` set.
-    """
+    """A checkbox for one difference or, with `is_rest`, for all the hidden differences of a truncated list."""
 
     differences: Sequence[Difference]
     is_rest: bool = False
@@ -29,19 +26,13 @@ class DifferenceRow:
 
     @property
     def checkbox_name(self) -> str:
-        """The checkbox's `name` attribute.
-
-        It contains a hash of the row's differences, so that a submission from an outdated form can be detected.
-        """
+        """The name contains a hash of the differences, so that a submission from an outdated form can be detected."""
         keys = "".join(difference.key for difference in self.differences)
         return FIELD_PREFIX + hashlib.sha256(keys.encode()).hexdigest()[:24]
 
 
 def group_rows_by_status(comparison: Comparison) -> dict[Status, list[DifferenceRow]]:
-    """Return a checkbox row for each difference, grouped by status.
-
-    If there are too many differences to list, those that are left out of a section are combined into a single row.
-    """
+    """Return a checkbox row for each difference. If there are too many, the rest of a section shares one row."""
     groups = [
         list(group)
         for status in Status
@@ -55,10 +46,7 @@ def group_rows_by_status(comparison: Comparison) -> dict[Status, list[Difference
 
 
 def get_selected_differences(comparison: Comparison, fields: Collection[str]) -> list[Difference] | None:
-    """Return the differences selected in the form, in import order.
-
-    Return None if a selected row has changed since the form was rendered.
-    """
+    """Return the selected differences in import order, or None if one has changed since the form was rendered."""
     wanted = {name for name in fields if name.startswith(FIELD_PREFIX)}
     rows = [row for rows in group_rows_by_status(comparison).values() for row in rows if row.is_rest]
     rows += [DifferenceRow([difference]) for difference in comparison.differences]
@@ -70,10 +58,7 @@ def get_selected_differences(comparison: Comparison, fields: Collection[str]) ->
 
 
 def _compute_max_rows_per_group(sizes: Sequence[int]) -> int:
-    """Return the maximum number of rows to show per group, so that the total fits the page's row limit.
-
-    `sizes` holds the size of each group, in ascending order.
-    """
+    """Return the most rows per group that fit the page's limit. `sizes` holds the group sizes in ascending order."""
     budget = _MAX_ROWS
     for index, size in enumerate(sizes):
         share = budget // (len(sizes) - index)

@@ -24,10 +24,6 @@ from dashboard.timeline.queries import Event
 
 
 def build_broker_chart_target(facts: VisibleBrokerState) -> ChartTarget:
-    """Return the objects and metrics to plot on a broker's charts.
-
-    For a user who can see only some vhosts, the charts show the sum of those vhosts.
-    """
     slots = (0,) if facts.sees_all_vhosts else tuple(facts.vhost_slots.tolist())
     metrics = list_metrics_in_charts(get_broker_chart_definitions(facts.kind))
     return ChartTarget(facts.id, facts.kind, slots, metrics)
@@ -62,6 +58,5 @@ def read_broker_chart_points(facts: VisibleBrokerState, params: Mapping[str, str
 def read_live_broker_chart_points(
     facts: VisibleBrokerState, params: Mapping[str, str], now_ms: int
 ) -> dict[str, ChartPoints]:
-    """Return a broker's chart points for a live subscription."""
     charts = get_broker_chart_definitions(facts.kind)
     return read_chart_points_for_live_update(build_broker_chart_target(facts), charts, params, now_ms)

@@ -35,10 +35,7 @@ class Features:
 
 @dataclass(frozen=True, slots=True)
 class ClusterPage:
-    """The data for the cluster page.
-
-    `checks` holds (title, result) pairs, with failed checks first. `checked_on` is the node that ran the checks.
-    """
+    """`checks` holds (title, result) pairs, with failed checks first. `checked_on` is the node that ran them."""
 
     nodes: list[Node]
     checked_on: str
@@ -77,10 +74,7 @@ def fetch_restart_checks(broker: Broker, *, allow_unreplicated: bool = False) ->
 
 
 def fetch_node_page(broker: Broker, name: str) -> NodePage | None:
-    """Fetch a node's details, or return None if the cluster has no such node.
-
-    Raises BrokerError or DecryptionError.
-    """
+    """Fetch a node's details, or return None if there is no such node. Raises BrokerError or DecryptionError."""
     api = _create_management_api_client(broker)
     listed = next((node for node in api.list_nodes() if node.name == name), None)
     if listed is None:
@@ -105,10 +99,7 @@ def _create_management_api_client(broker: Broker) -> Management:
 
 
 def _fetch_flags_and_deprecated_features(broker: Broker) -> Features:
-    """Fetch the cluster's feature flags and the deprecated features that it uses.
-
-    This uses the management user's credentials, because some RabbitMQ versions list features only for administrators.
-    """
+    """This uses the management user, because some RabbitMQ versions list features only for administrators."""
     api = get_management_api(broker)
     try:
         flags, deprecated = api.list_feature_flags(), api.list_deprecated_features_in_use()

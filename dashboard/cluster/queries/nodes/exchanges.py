@@ -61,11 +61,7 @@ class ExchangeTable:
 
 @dataclass(frozen=True, slots=True)
 class ColumnHeader:
-    """A sortable column header.
-
-    `url` sorts the table by this column. `direction` is `ascending`, `descending`, or empty if the table is not sorted
-    by it.
-    """
+    """`url` sorts the table by this column. `direction` is `ascending`, `descending`, or empty for other columns."""
 
     label: str
     unit: str
@@ -109,10 +105,7 @@ def build_exchange_table(facts: VisibleBrokerState, sort: str = "") -> tuple[Exc
 
 
 def build_column_headers(sort: str, address: Mapping[str, str]) -> tuple[ColumnHeader, ...]:
-    """Return the exchange table's column headers, with links that sort the table.
-
-    `address` holds the page's other query parameters, which the links preserve.
-    """
+    """Return the headers with their sort links, which preserve the page's other query parameters (`address`)."""
     row = [_build_column_header(_NAME, "Exchange", "", "", "", sort, address)]
     for name, label, css in COLUMNS:
         spec = get_metric_definition(Kind.EXCHANGE, name)

@@ -18,8 +18,6 @@ from dashboard.core.cells import Cell, Cells
 
 @dataclass(frozen=True, slots=True)
 class HealthCheckRow:
-    """The result of one cluster health check, as shown on the broker page."""
-
     state: str
     title: str
     detail: str = ""

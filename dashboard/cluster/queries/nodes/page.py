@@ -81,7 +81,6 @@ class BrokerPage:
 
     @property
     def subscription_params(self) -> dict[str, int]:
-        """The parameters of the page's live subscription."""
         return {"broker": self.facts.id}
 
     @property
@@ -116,10 +115,7 @@ class BrokerPage:
 def build_broker_page(
     rights: Rights, broker_id: int, zone: dt.tzinfo, now_ms: int, exchanges_by: str = ""
 ) -> BrokerPage | None:
-    """Return the broker page, or None if the broker doesn't exist or the user can't see it.
-
-    `exchanges_by` is the sort key for the exchange table.
-    """
+    """Return None if the broker doesn't exist or the user can't see it. `exchanges_by` sorts the exchange table."""
     problems = list_open_problems(rights, broker_id, None, now_ms, live=True).select(recommendations=False)
     if not problems.facts:
         return None
@@ -210,10 +206,7 @@ def _build_header_cells(facts: VisibleBrokerState, problems: OpenProblems) -> Ce
 
 
 def describe_broker(facts: VisibleBrokerState) -> str:
-    """Return a summary of the broker's versions, node count and uptime.
-
-    For a user who can see only some vhosts, the node count and uptime are replaced by the number of those vhosts.
-    """
+    """Summarize the versions, and either the nodes and uptime or, for a limited user, the number of visible vhosts."""
     parts = [f"RabbitMQ {facts.version}" if facts.version else "Version unknown"]
     if facts.erlang:
         parts[0] += f" on Erlang {facts.erlang}"
@@ -229,10 +222,7 @@ def describe_broker(facts: VisibleBrokerState) -> str:
 
 
 def _describe_rates_and_backlog_trend(facts: VisibleBrokerState) -> str:
-    """Describe the publish and ack rates, and whether the backlog is growing.
-
-    The growth is measured directly, because it can differ from the publish rate minus the ack rate.
-    """
+    """The growth is measured directly, because it can differ from the publish rate minus the ack rate."""
     entered = facts.get_metric_total("publish_rate")
     left = facts.get_metric_total("ack_rate")
     grown = compute_backlog_growth(facts)

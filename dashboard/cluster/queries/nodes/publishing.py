@@ -37,10 +37,7 @@ class MetricRow:
 
 @dataclass(frozen=True, slots=True)
 class ListedChannel:
-    """A channel in a list of publishers.
-
-    `figure` is the value shown next to the channel: either its number of unconfirmed messages or its publish rate.
-    """
+    """A channel in a list of publishers. `figure` is its number of unconfirmed messages, or its publish rate."""
 
     name: str
     vhost: str
@@ -114,10 +111,7 @@ def build_publishing_stats_cards(
 
 
 def compute_metric_total(facts: VisibleBrokerState, kind: Kind, name: str) -> float:
-    """Return a metric's total over the vhosts that the user can see, or NaN if it is unknown.
-
-    A derived metric, such as a ratio, is calculated from the totals of its input metrics.
-    """
+    """Return a metric's total over the visible vhosts, or NaN. A derived metric is computed from its inputs' totals."""
     spec = get_metric_definition(kind, name)
     if spec is None or spec.compute is None:
         return facts.get_metric_total(name)

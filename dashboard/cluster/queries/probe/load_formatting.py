@@ -12,7 +12,6 @@ _RESULTS = ("Sent", "Received", "Median", "p95", "p99", "Confirm p99", "Client C
 
 
 def describe_planned_load_test(load: LoadTestSettings) -> str:
-    """Describe what a load test will do."""
     pace = f"at a total of {load.rate * load.producers:,}/s" if load.rate else "as fast as possible"
     return (
         f"{format_count_with_noun(load.producers, 'producer')} will publish {formats.format_size(load.size)} "

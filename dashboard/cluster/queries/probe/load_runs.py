@@ -16,8 +16,6 @@ from dashboard.cluster.queries.probe import load_formatting
 
 @dataclass(frozen=True, slots=True)
 class FormattedLoadRun:
-    """A load test with its settings and results formatted for display."""
-
     run: LoadTestRun
     at: dt.datetime
     outline: str
@@ -49,11 +47,7 @@ def format_load_test_run(run: LoadTestRun) -> FormattedLoadRun:
 
 
 def build_comparison_rows(runs: list[FormattedLoadRun]) -> list[tuple[str, list[str], bool]]:
-    """Return the rows of a table that compares load tests.
-
-    Each row is a (label, values, differs) tuple with one value per test. `differs` is true if the row shows a setting
-    and the tests used different values for it.
-    """
+    """Return (label, each test's value, differs) rows. `differs` is true for a setting whose values differ."""
     results = [(label, [run.results[label] for run in runs], False) for label in runs[0].results]
     settings = {label: [run.settings[label] for run in runs] for label in runs[0].settings}
     return results + [(label, values, len(set(values)) > 1) for label, values in settings.items()]

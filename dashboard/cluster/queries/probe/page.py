@@ -48,10 +48,7 @@ _BUCKET_MS = 900_000
 
 @dataclass(frozen=True, slots=True)
 class ProbeStepRow:
-    """One step of a flow probe, such as connecting or publishing, as drawn in the sequence diagram.
-
-    `left` is the step's start time and `width` is its duration, both as percentages of the probe's total duration.
-    """
+    """A step in the sequence diagram. `left` (its start) and `width` are percentages of the probe's duration."""
 
     title: str
     detail: str
@@ -109,10 +106,7 @@ class DailyProbeStats:
 
 
 def build_latest_probe_diagrams(rights: Rights, broker: Broker, now_ms: int) -> list[ProbeRunDiagram]:
-    """Return a sequence diagram of the latest flow probe run for each of the broker's endpoints.
-
-    Runs in vhosts that the user can't see are left out.
-    """
+    """Return a diagram of the latest probe for each endpoint, leaving out the vhosts that the user can't see."""
     rounds = _load_recent_probe_runs(rights, broker, now_ms)
     if not rounds:
         return []
@@ -243,7 +237,6 @@ def _format_step_detail(step: Step, row: ProbeRound) -> str:
 
 
 def _get_step_label_x_position(step: Step) -> int:
-    """Return the x coordinate of a step's label in the sequence diagram."""
     return 116 if step is Step.DELIVER else 256
 
 

@@ -66,11 +66,7 @@ class Finding:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """A broker's upgrade readiness report.
-
-    `target` is the release series to upgrade to, or None if Warren knows of no newer series. `whole` is true if the
-    report covers all vhosts.
-    """
+    """A readiness report. `target` is None if Warren knows no newer series. `whole` is true if it covers all vhosts."""
 
     broker: Broker
     checked_ms: int
@@ -114,10 +110,7 @@ class Report:
         return self.current is not None and self.current.excludes_erlang(self.erlang)
 
     def get_owner_name(self, affected: AffectedObject) -> str:
-        """Return the name of the team that owns the object, or an empty string.
-
-        Objects other than queues belong to the owner of their vhost.
-        """
+        """Return the name of the owning team, or "". Objects other than queues belong to the owner of their vhost."""
         if affected.kind is AffectedKind.QUEUE:
             team = self.owners.get_team(self.broker, affected.vhost, affected.name)
         else:

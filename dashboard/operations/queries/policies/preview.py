@@ -17,10 +17,7 @@ _NAMED = 3
 
 @dataclass(frozen=True, slots=True)
 class ChangeGroup:
-    """A group of queues and exchanges that are all affected in the same way by a policy change.
-
-    `keys` has a (policy key, old value, new value) tuple for each setting that changes.
-    """
+    """Queues and exchanges that a policy change affects alike. `keys` has (key, old value, new value) tuples."""
 
     title: str
     names: str

@@ -23,10 +23,7 @@ from dashboard.operations.queries.queue_counter import QueueCounter
 
 @dataclass(frozen=True)
 class Policies:
-    """The policies of one vhost, or of all vhosts that the user can see.
-
-    If the policies could not be read, `problem` holds the error message.
-    """
+    """The policies of one vhost, or of all visible vhosts. `problem` is the error message if the request failed."""
 
     facts: VisibleBrokerState
     vhost: str
@@ -42,7 +39,6 @@ class Policies:
         return self.facts.version.split(" ")[0]
 
     def list_in_vhost(self, vhost: str, *, operator: bool) -> list[Policy]:
-        """Return the policies or the operator policies of a vhost."""
         return [policy for policy in (self.operator if operator else self.regular) if policy.vhost == vhost]
 
     def find_policy(self, name: str, *, operator: bool) -> Policy | None:

@@ -32,7 +32,6 @@ class PolicyRow:
 
     @property
     def apply_to_label(self) -> str:
-        """The kinds of objects that the policy can match."""
         return APPLIES_TO.get(self.coverage.policy.apply_to, self.coverage.policy.apply_to)
 
     @property
@@ -48,11 +47,6 @@ class PolicyRow:
 
     @property
     def summary_tiles(self) -> tuple[Tile, ...]:
-        """The three summary boxes on the policy's page.
-
-        They count the objects that match the policy, those that actually use it, and those that use another policy
-        instead.
-        """
         matched, governed = self.coverage.matched, self.coverage.governed
         return (
             Tile("Matches", formats.format_count(len(matched)), detail=format_target_counts(matched)),

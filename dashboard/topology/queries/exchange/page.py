@@ -56,11 +56,7 @@ class ExchangeBindingRow:
 
 @dataclass(frozen=True, slots=True)
 class ExchangePage:
-    """The data for an exchange's page, including its bindings.
-
-    - `problem`: the error message, if the exchange couldn't be fetched.
-    - `gone`: whether the exchange is missing from the broker.
-    """
+    """An exchange's page. `problem` is the error message of a failed request. `gone` is true if it doesn't exist."""
 
     type: str = ""
     features: str = ""
