@@ -171,7 +171,7 @@ def test_message_loss_is_critical() -> None:
         "Full and losing messages",
     )
     assert need.detail.startswith("About 135 messages were lost, at 9 messages/s")
-    listed = build_list_page(QUEUES, rights, QUEUES.query(), ZONE, at_ms)
+    listed = build_list_page(QUEUES, rights, QUEUES.query(), at_ms)
     assert listed is not None
     [state] = [cell for key, cell in listed.cells.items() if key.endswith(".state")]
     assert state.text == "Losing messages"

@@ -1,6 +1,5 @@
 """One page of a list, as its template and its live updates read it."""
 
-import datetime as dt
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -74,7 +73,6 @@ class ListPage[Q: ListQuery]:
     row_operation: Operation | None
     beside: Mapping[str, Any]
     cells: Cells
-    zone: dt.tzinfo
 
     @property
     def base_url(self) -> str:

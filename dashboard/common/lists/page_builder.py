@@ -1,6 +1,5 @@
 """Builds one page of a list, for both its template and its live updates."""
 
-import datetime as dt
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -29,7 +28,6 @@ def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
     listing: Listing[Q, R, L],
     rights: Rights,
     query: Q,
-    zone: dt.tzinfo,
     now_ms: int,
     broker_id: int | None = None,
     *,
@@ -139,7 +137,6 @@ def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
         ),
         beside=beside,
         cells=cells,
-        zone=zone,
     )
 
 

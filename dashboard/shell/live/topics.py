@@ -229,7 +229,7 @@ def _is_personal_dashboard(params: Params) -> bool:
     return params.get("personal") is True
 
 
-def _build_list_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+def _build_list_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
     """Return the live data for a list page, such as the queue list.
 
     `params["list"]` names the list, and the optional `params["broker"]` limits it to one broker. The other entries are
@@ -239,7 +239,7 @@ def _build_list_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: in
     if listing is None:
         raise SubscriptionRefused("List not found. Reload the page.")
     broker_id = _require_broker_id(params) if params.get("broker") is not None else None
-    page = build_list_page(listing, rights, listing.parse_query(params), zone, now_ms, broker_id, live=True)
+    page = build_list_page(listing, rights, listing.parse_query(params), now_ms, broker_id, live=True)
     if page is None:
         raise build_broker_not_found_error()
     return page.build_live_view()

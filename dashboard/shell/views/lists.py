@@ -8,14 +8,13 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.utils.cache import patch_vary_headers
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers.core import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.models import User
-from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.accounts.rights import get_request_rights
 from dashboard.common.lists.csv_export import export_list_csv
 from dashboard.common.lists.listing import Listing
 from dashboard.common.lists.page_builder import build_list_page
@@ -41,7 +40,7 @@ def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpRespon
                 raise build_broker_not_found_error()
             return build_download_response(lines, CSV, f"{listing.path}.csv")
         kept = getattr(request.user, listing.kept_columns, "").split(",") if listing.kept_columns else ()
-        page = build_list_page(listing, rights, query, timezone.get_current_timezone(), now_ms, broker_id, kept=kept)
+        page = build_list_page(listing, rights, query, now_ms, broker_id, kept=kept)
         if page is None:
             raise build_broker_not_found_error()
         context = {
@@ -51,7 +50,6 @@ def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpRespon
             "facts": page.broker,
             "live": page.cells,
             "rights": rights,
-            "may": {"operator": page.broker is not None and rights.has_role(Role.OPERATOR, page.broker.id)},
         }
         if listing is DEAD_LETTERS:
             context |= build_group_overview(request, broker_id)

@@ -140,7 +140,7 @@ def test_empty_page_explains_why_it_is_empty(brokers: int, said: str) -> None:
 
 def test_live_updates_match_the_rendered_page(shop: Broker) -> None:
     rights, zone = load_rights(make_user("v", Role.VIEWER)), parse_time_zone("UTC")
-    shown = build_list_page(DEAD_LETTERS, rights, LettersQuery(), zone, now_ms())
+    shown = build_list_page(DEAD_LETTERS, rights, LettersQuery(), now_ms())
     assert shown is not None
     view = TOPICS["dead_letters"].view(rights, shown.live_update_params, zone, now_ms())
     assert view.order == [row.key for row in shown.rows]

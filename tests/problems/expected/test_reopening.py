@@ -1,7 +1,5 @@
 """An expected problem is quiet, but hides nothing worse."""
 
-import datetime as dt
-
 import pytest
 from msgspec.structs import replace
 
@@ -22,7 +20,7 @@ MARK = "Silence"
 @pytest.mark.gate
 def test_a_second_publisher_reopens_expected_drops(shop, settings, clock):
     def list_rates_with_warning():
-        page = build_list_page(EXCHANGES, EVERYTHING, EXCHANGES.query(), dt.UTC, clock.now_ms)
+        page = build_list_page(EXCHANGES, EVERYTHING, EXCHANGES.query(), clock.now_ms)
         return [cell.text for cell in page.cells.values() if cell.state == "warning"]
 
     settings.PUBLIC_URL = "https://warren.example.org"

@@ -18,7 +18,6 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.lists.page_builder import build_list_page
-from dashboard.core.time_zone import parse_time_zone
 from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.lists.query import QueuesQuery
 from tests.brokers.polling.conftest import register
@@ -50,7 +49,6 @@ def get_listed_counts(user_rights: object, broker: Broker, vhost: str) -> dict[s
         QUEUES,
         user_rights,  # type: ignore[arg-type]
         QueuesQuery(vhost=vhost, page_size=200),
-        parse_time_zone("UTC"),
         now_ms(),
         broker.pk,
     )
@@ -116,9 +114,7 @@ def test_list_matches_the_broker_once_traffic_stops(
         return get_listed_counts(rights, warren, vhost)
 
     wait_for_value(shown, wanted)
-    made = build_list_page(
-        QUEUES, rights, QUEUES.parse_query({"vhost": vhost}), parse_time_zone("UTC"), now_ms(), warren.pk
-    )
+    made = build_list_page(QUEUES, rights, QUEUES.parse_query({"vhost": vhost}), now_ms(), warren.pk)
     assert made is not None
     assert "3 queues on shop, 15 ready." in made.cells["page.matching"].text
     types = {row.name: [cell.plain.text for cell in row.cells if cell.css == "p2" and cell.plain] for row in made.rows}
@@ -168,7 +164,7 @@ def test_idle_celery_delay_queues_are_collapsed(
     def count_idle_queues() -> int:
         tick(shop)
         query = QueuesQuery(vhost=vhost, state="idle")
-        return len(build_list_page(QUEUES, rights, query, parse_time_zone("UTC"), now_ms(), shop.pk).rows)
+        return len(build_list_page(QUEUES, rights, query, now_ms(), shop.pk).rows)
 
     wait_until(lambda: count_idle_queues() == 5, 60, "five idle queues")
     assert list(get_listed_counts(rights, shop, vhost)) == ["celery"]
