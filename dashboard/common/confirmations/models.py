@@ -16,6 +16,3 @@ class Confirmation(models.Model):
     request_digest = models.CharField(max_length=64)
     allowance = models.JSONField()
     expires_at = models.DateTimeField(db_index=True)
-
-    def __str__(self) -> str:
-        return f"Confirmation {self.pk}"

@@ -60,9 +60,6 @@ class Subscriptions:
         self._seq = 0
         self.hidden = False
 
-    def __len__(self) -> int:
-        return len(self._by_name)
-
     def subscribe(
         self,
         sub: str,

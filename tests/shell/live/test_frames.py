@@ -216,4 +216,4 @@ def test_number_of_subscriptions_is_limited() -> None:
         assert server.subscribe(str(number), "any", {}, None)
     assert not server.subscribe("one more", "any", {}, None)
     assert server.subscribe("0", "another", {}, None)
-    assert len(server) == MOST_SUBSCRIPTIONS
+    assert len(server._by_name) == MOST_SUBSCRIPTIONS
