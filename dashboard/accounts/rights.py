@@ -31,21 +31,8 @@ from django.http import HttpRequest
 from brokers.jobs.queue_owners import find_team_id
 from dashboard.accounts.models import ApiToken, Grant, Permission, RightsEpoch, Role, User
 
-__all__ = [
-    "ANY_QUEUE",
-    "NOBODY",
-    "Permission",
-    "QueueName",
-    "Rights",
-    "Role",
-    "Scope",
-    "build_rights",
-    "get_request_rights",
-    "get_rights_epoch",
-    "increment_epoch",
-    "load_rights",
-    "matches_vhost_pattern",
-]
+# Re-exported, because most checks need them.
+__all__ = ["Permission", "Role"]
 
 
 class _AnyQueue(Enum):
