@@ -1,10 +1,10 @@
 """Exports all matching rows of a list as CSV, with the same fields as the API."""
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sized
 
 from dashboard.accounts.rights import Rights
-from dashboard.common.lists.listing import Listing, RowData, SizedRows
+from dashboard.common.lists.listing import Listing, RowData
 from dashboard.common.lists.query import ListQuery
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core.csv_format import (
@@ -18,7 +18,7 @@ from dashboard.core.csv_format import (
 _AT_ONCE = 500
 
 
-def export_list_csv[Q: ListQuery, R: SizedRows, L: RowData](
+def export_list_csv[Q: ListQuery, R: Sized, L: RowData](
     listing: Listing[Q, R, L], rights: Rights, query: Q, now_ms: int, broker_id: int | None = None
 ) -> Iterator[str] | None:
     """Return the CSV lines, or None if the broker doesn't exist or the user can't access it.

@@ -1,7 +1,7 @@
 """The base class for list pages. Each subclass defines its columns, its filters and how to load rows."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Sized
 from dataclasses import dataclass
 from typing import Any, ClassVar, Protocol
 
@@ -61,12 +61,6 @@ class BrokerRowData:
         return self.facts.name
 
 
-class SizedRows(Protocol):
-    """A collection of list rows that supports `len()`."""
-
-    def __len__(self) -> int: ...
-
-
 class RowCell(msgspec.Struct, frozen=True):
     """A table cell. A static cell holds its content, and a live cell holds the key used to update it."""
 
@@ -123,7 +117,7 @@ class Row:
         return self.edge
 
 
-class Listing[Q: ListQuery, R: SizedRows, L: RowData](ABC):
+class Listing[Q: ListQuery, R: Sized, L: RowData](ABC):
     """Base class for a list that covers one broker or all brokers.
 
     The page, API endpoint, CSV export and live updates are generated from it. Lists are registered in `registry.py`.

@@ -1,6 +1,6 @@
 """Builds one page of a list, for both its template and its live updates."""
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Sized
 from dataclasses import replace
 
 from brokers.core.text import formats
@@ -15,7 +15,7 @@ from dashboard.common.lists.filters import (
     build_page_size_links,
     build_quick_filter_links,
 )
-from dashboard.common.lists.listing import Listing, Row, RowCell, RowData, SizedRows
+from dashboard.common.lists.listing import Listing, Row, RowCell, RowData
 from dashboard.common.lists.page import ListPage, find_inaccessible_vhosts
 from dashboard.common.lists.query import ListQuery
 from dashboard.common.lists.selection import compute_page_number_and_count
@@ -24,7 +24,7 @@ from dashboard.core.batch import get_batch_cache, run_query_once_per_batch
 from dashboard.core.cells import Cell, Cells
 
 
-def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
+def build_list_page[Q: ListQuery, R: Sized, L: RowData](
     listing: Listing[Q, R, L],
     rights: Rights,
     query: Q,
@@ -153,7 +153,7 @@ def _list_permitted_operations(
     )
 
 
-def _build_live_cells[L: RowData, R: SizedRows](
+def _build_live_cells[L: RowData, R: Sized](
     rows: Sequence[Row], lines: Sequence[L], columns: Sequence[Column[R, L]]
 ) -> list[Cells]:
     """Return the values of each row that are updated live."""
@@ -165,7 +165,7 @@ def _build_live_cells[L: RowData, R: SizedRows](
     return by_row
 
 
-def _build_cell_key[L: RowData, R: SizedRows](row_key: str, line: L, column: Column[R, L]) -> str:
+def _build_cell_key[L: RowData, R: Sized](row_key: str, line: L, column: Column[R, L]) -> str:
     """Return a cell's key in live updates, or "" for a static column."""
     return f"{row_key}.{column.field(line) if column.field else column.key}" if column.cells or column.cell else ""
 

@@ -1,21 +1,10 @@
 """One row of the command palette."""
 
 from dataclasses import dataclass
-from typing import Protocol
 
+from brokers.registry.models import Broker
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.name_match import MatchQuality
-
-
-class NamedBroker(Protocol):
-    """The broker attributes that the `broker_label` template tag needs."""
-
-    @property
-    def name(self) -> str:
-        """The broker's name."""
-
-    @property
-    def production(self) -> bool:
-        """Whether the broker is marked as production."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +22,7 @@ class PaletteEntry:
     icon: str
     kind: str = ""
     note: str = ""
-    broker: NamedBroker | None = None
+    broker: Broker | VisibleBrokerState | None = None
     vhost: str = ""
     dialog: bool = False
     keywords: str = ""
