@@ -76,11 +76,7 @@ Message = Subscribe | Unsubscribe | Ack | Hide | Show | TapStart | TapRead | Tap
 
 
 class InvalidMessage(Exception):  # noqa: N818 # it is an answer, not a failure
-    """A browser sent an invalid message. `detail` is the error message."""
-
-    def __init__(self, detail: str) -> None:
-        super().__init__(detail)
-        self.detail = detail
+    """A browser sent an invalid message."""
 
 
 def parse_message(text: str | None) -> Message:

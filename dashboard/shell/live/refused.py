@@ -2,14 +2,10 @@
 
 
 class SubscriptionRefused(Exception):  # noqa: N818 # it is an answer, not a failure
-    """Raised to reject or end a live subscription. `detail` is the error message shown to the user.
+    """Raised to reject or end a live subscription. The message is shown to the user.
 
     Use the same message for missing and inaccessible objects, so that it doesn't reveal which objects exist.
     """
-
-    def __init__(self, detail: str) -> None:
-        super().__init__(detail)
-        self.detail = detail
 
 
 def build_broker_not_found_error() -> SubscriptionRefused:

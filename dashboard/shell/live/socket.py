@@ -155,7 +155,7 @@ class LiveSocket:
             try:
                 self._handle_message(parse_message(event.get("text")))
             except InvalidMessage as fault:
-                self._report_client_error(None, fault.detail)
+                self._report_client_error(None, str(fault))
             if self._faults >= MOST_FAULTS:
                 return TOO_MANY_FAULTS
             self._news.set()
@@ -185,7 +185,7 @@ class LiveSocket:
             brokers = topic.brokers(message.params)
         except SubscriptionRefused as refused:
             self._subscriptions.unsubscribe(message.sub)
-            self._report_client_error(message.sub, refused.detail)
+            self._report_client_error(message.sub, str(refused))
             return
         if not self._subscriptions.subscribe(
             message.sub, message.topic, message.params, brokers, markup=message.markup, keepalive=message.keepalive
@@ -248,7 +248,7 @@ class LiveSocket:
         try:
             view = await self._get_next_view(subscription)
         except SubscriptionRefused as refused:
-            await self._refuse_subscription(subscription, begun_in, refused.detail)
+            await self._refuse_subscription(subscription, begun_in, str(refused))
             return
         except DatabaseError:
             raise

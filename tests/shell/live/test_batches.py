@@ -53,7 +53,7 @@ def compute_all(requests: list[Request], now_ms: int) -> list[View | str]:
         try:
             views.append(compute_view(topic, params, rights, dt.UTC, batch))
         except SubscriptionRefused as refused:
-            views.append(refused.detail)
+            views.append(str(refused))
     return views
 
 
