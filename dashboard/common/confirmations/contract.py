@@ -1,6 +1,5 @@
 """Issues and verifies the tokens that confirm destructive actions."""
 
-import hashlib
 import secrets
 from dataclasses import dataclass
 from datetime import timedelta
@@ -9,6 +8,7 @@ from typing import Final
 from brokers.core import clock
 from brokers.core.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.tokens import hash_token
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.common.confirmations.models import Confirmation
 from dashboard.common.confirmations.preview import Preview
@@ -65,7 +65,7 @@ def issue_confirmation_token(actor: Actor, preview: Preview) -> str:
     now, token = clock.now(), secrets.token_hex(12)
     Confirmation.objects.filter(expires_at__lt=now).delete()
     Confirmation.objects.create(
-        token_digest=_hash_token(token),
+        token_digest=hash_token(token),
         user_id=actor.rights.user_id,
         request_digest=preview.compute_digest(),
         allowance=Allowance.from_losses(preview.losses).as_json(),
@@ -106,7 +106,7 @@ def require_confirmation(actor: Actor, preview: Preview, consent: Consent) -> Al
 
 def _redeem_confirmation_token(actor: Actor, preview: Preview, consent: Consent) -> Allowance:
     rows = Confirmation.objects.filter(
-        token_digest=_hash_token(consent.token), user=actor.rights.user_id, expires_at__gte=clock.now()
+        token_digest=hash_token(consent.token), user=actor.rights.user_id, expires_at__gte=clock.now()
     )
     row = rows.first()
     # Of two requests with the same token, only one deletes the row.
@@ -124,7 +124,3 @@ def _redeem_confirmation_token(actor: Actor, preview: Preview, consent: Consent)
     if consent.typed is not None and preview.typed and consent.typed.strip() != preview.typed.strip():
         raise ConfirmationRequiredError(preview, f"Type {preview.typed} to confirm.")
     return allowance
-
-
-def _hash_token(token: str) -> str:
-    return hashlib.sha256(token.encode(errors="replace")).hexdigest()
