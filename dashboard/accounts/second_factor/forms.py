@@ -130,6 +130,8 @@ class AddPasskeyForm(AddWebAuthnForm):  # type: ignore[misc] # allauth has no ty
 class ConfirmPasswordForm(forms.Form):
     """Asks the user to confirm their password. An incorrect password counts as a failed sign-in attempt."""
 
+    rejection_message = "The password is incorrect."
+
     password = forms.CharField(
         label="Password",
         strip=False,
@@ -143,5 +145,5 @@ class ConfirmPasswordForm(forms.Form):
     def clean_password(self) -> str:
         password: str = self.cleaned_data["password"]
         if authenticate(self.request, username=self.request.user.get_username(), password=password) is None:
-            raise forms.ValidationError("The password is incorrect.")
+            raise forms.ValidationError(self.rejection_message)
         return password

@@ -6,9 +6,8 @@ from urllib.parse import urlencode
 from django import forms
 from django.conf import settings
 from django.contrib import messages
-from django.contrib.auth import SESSION_KEY, authenticate
+from django.contrib.auth import SESSION_KEY
 from django.contrib.auth.decorators import login_not_required
-from django.core.exceptions import ValidationError
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render, resolve_url
 from django.urls import path, reverse
@@ -18,6 +17,7 @@ from django.views.decorators.http import require_GET, require_http_methods
 
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.models import User
+from dashboard.accounts.second_factor.forms import ConfirmPasswordForm
 from dashboard.accounts.sso import identities
 from dashboard.accounts.sso.backend import audit_refused_sign_in, start_session
 from dashboard.accounts.sso.claims import Profile, SsoError
@@ -31,11 +31,13 @@ from dashboard.core.config.sso import OidcConfig
 _ANONYMOUS_SESSION_S = 15 * 60
 
 
-class LinkForm(forms.Form):
+class LinkForm(ConfirmPasswordForm):
     """Asks for the member's password before their account is linked to single sign-on.
 
     Otherwise, anyone at an unattended browser could link the account to their own single sign-on identity.
     """
+
+    rejection_message = "This is not your current password."
 
     password = forms.CharField(
         label="Current password",
@@ -43,17 +45,6 @@ class LinkForm(forms.Form):
         widget=forms.PasswordInput({"autocomplete": "current-password", "autofocus": True}),
         error_messages={"required": "Enter your password."},
     )
-
-    def __init__(self, request: HttpRequest, data: Any = None) -> None:
-        super().__init__(data)
-        self.request = request
-
-    def clean_password(self) -> str:
-        """Check the password. An incorrect password counts as a failed sign-in attempt."""
-        password: str = self.cleaned_data["password"]
-        if authenticate(self.request, username=self.request.user.get_username(), password=password) is None:
-            raise ValidationError("This is not your current password.")
-        return password
 
 
 @login_not_required
