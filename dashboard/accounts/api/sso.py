@@ -123,7 +123,7 @@ def _build_mapping(body: NewSsoMapping) -> GroupMapping:
         raise ProblemError(422, errors={"role": "Set `role` or `team_id`."})
     if body.broker_id or body.vhost_pattern or body.permissions:
         raise ProblemError(422, errors={"team_id": "Without `role`, a mapping has no broker, vhosts or permissions."})
-    return mappings.build_team_mapping(body.group, team)
+    return GroupMapping(group=body.group, team=team)
 
 
 def _serialize_mapping(row: GroupMapping) -> dict[str, Any]:

@@ -48,7 +48,7 @@ class TeamMappingForm(_GroupForm):
 
     def build_mapping(self) -> GroupMapping:
         """Return an unsaved mapping from the entered group to the selected team."""
-        return mappings.build_team_mapping(self.cleaned_data["group"], self.cleaned_data["team"])
+        return GroupMapping(group=self.cleaned_data["group"], team=self.cleaned_data["team"])
 
 
 class PreviewForm(Form):

@@ -72,11 +72,6 @@ def build_role_mapping(
     )
 
 
-def build_team_mapping(group: str, team: Team) -> GroupMapping:
-    """Return an unsaved team mapping."""
-    return GroupMapping(group=group, team=team)
-
-
 @transaction.atomic
 def save_mapping(mapping: GroupMapping) -> str | None:
     """Save a group mapping. A role replaces the group's others as in `members.grant_role`.

@@ -19,8 +19,8 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Permission, Role, User
 from dashboard.accounts.rights import get_rights_epoch
 from dashboard.accounts.sessions import get_session_user
-from dashboard.accounts.sso import mappings, recheck
-from dashboard.accounts.sso.models import Identity
+from dashboard.accounts.sso import recheck
+from dashboard.accounts.sso.models import GroupMapping, Identity
 from dashboard.accounts.sso.oidc import OidcClient
 from dashboard.accounts.sso.tasks import recheck_members
 from dashboard.celery import app
@@ -133,7 +133,7 @@ def test_roles_are_updated_when_groups_change(provider):
     shop, payments, other = make_broker("shop"), Team.objects.create(name="Payments"), Team.objects.create(name="SRE")
     map_role("pay", Role.OPERATOR, shop, "pay-*", Permission.REPLAY)
     for team in (payments, other):
-        save_mapping(get_command_line_actor(), mappings.build_team_mapping("pay", team))
+        save_mapping(get_command_line_actor(), GroupMapping(group="pay", team=team))
     sign_in()
     mara = User.objects.get(username="mara")
     Membership.objects.create(user=mara, team=other)
