@@ -9,11 +9,12 @@ from pydantic import Field
 
 from dashboard.accounts.actions import sign_in_security
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.api.member_schemas import format_rfc3339
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.models import Role
 from dashboard.accounts.sessions import ActiveSession, list_active_sessions
 from dashboard.core.api.errors import ProblemError
-from dashboard.core.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
+from dashboard.core.api.schemas import Moment, Page, PageQuery, build_page
 
 router = Router(tags=["sessions"])
 
@@ -60,14 +61,12 @@ def revoke_session(request: HttpRequest, session_id: str) -> Status[None]:
 
 
 def _serialize_session(session: ActiveSession) -> dict[str, Any]:
-    times = {
-        name: format_timestamp(getattr(session, name).timestamp() * 1000)
-        for name in ("started_at", "active_at", "expires_at")
-    }
     return {
         "id": session.id,
         "user": session.user.username,
         "browser": session.browser or None,
         "ip_address": session.address or None,
-        **times,
+        "started_at": format_rfc3339(session.started_at),
+        "active_at": format_rfc3339(session.active_at),
+        "expires_at": format_rfc3339(session.expires_at),
     }
