@@ -36,7 +36,6 @@ class AccountAdapter(DefaultAccountAdapter):  # type: ignore[misc] # allauth has
         return redirect(settings.LOGIN_URL)
 
     def post_login(self, request: HttpRequest, user: User, **kwargs: Any) -> HttpResponse:
-        """Write a completed sign-in to the audit log."""
         method = (kwargs.get("signal_kwargs") or {}).get("detail", "Used a password.")
         sign_ins.record_sign_in_or_sign_out(request, user, sign_ins.SIGN_IN, method)
         if user.should_change_password and not user.must_change_password:

@@ -166,7 +166,6 @@ def get_command_line_actor() -> Actor:
 
 
 def get_startup_actor() -> Actor:
-    """Return the actor for actions that Warren performs at startup."""
     return Actor(_EVERYTHING, ActionSource.START, "Warren at start")
 
 

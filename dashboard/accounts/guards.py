@@ -55,7 +55,6 @@ def _describe_team_limit(broker: Broker, vhost: str, queue: QueueName) -> str:
 def describe_missing_role(
     rights: Rights, role: Role, broker: Broker | None = None, vhost: str = "", queue: QueueName = None
 ) -> str:
-    """Return an error message that names the required role and the user's current role."""
     if broker and rights.has_role(role, broker.pk, vhost, ANY_QUEUE):
         return _describe_team_limit(broker, vhost, queue)
     where, have = _describe_broker_and_vhost(rights, broker, vhost), _describe_current_role(rights, broker, vhost)
@@ -65,7 +64,6 @@ def describe_missing_role(
 def describe_missing_permission(
     rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = "", queue: QueueName = None
 ) -> str:
-    """Return an error message that names the required permission and explains how to get it."""
     if broker and rights.has_permission(permission, broker.pk, vhost, ANY_QUEUE):
         return _describe_team_limit(broker, vhost, queue)
     has = rights.get_role(broker.pk if broker else None, vhost or None)
@@ -98,7 +96,6 @@ def get_broker_and_require_role(rights: Rights, broker_id: int, role: Role) -> B
 
 
 def get_plan_or_404(broker: Broker, plan_id: int) -> Plan:
-    """Return one of a broker's access plans, or raise Http404."""
     plan = Plan.objects.select_related("broker", "job").filter(broker=broker, pk=plan_id).first()
     if plan is None:
         raise Http404("This plan doesn't exist.")

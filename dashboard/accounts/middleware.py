@@ -74,7 +74,6 @@ class SignedInMiddleware(LoginRequiredMiddleware):
 
 
 def allow_temporary_password(view: View) -> View:
-    """Mark a view as open to users who still have a temporary password."""
     view.temporary_ok = True  # type: ignore[attr-defined]
     return view
 

@@ -41,7 +41,6 @@ def can_run_operation(
 def list_allowed_operations(
     rights: Rights, broker_id: int, vhost: str, queue: str, names: Iterable[str]
 ) -> tuple[Operation, ...]:
-    """Return the operations listed in `names` that the user may run on the queue."""
     return tuple(
         operation
         for operation in map(OPERATIONS.__getitem__, names)

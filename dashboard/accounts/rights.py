@@ -210,7 +210,6 @@ class Rights:
         return lambda vhost: any(matches_vhost_pattern(pattern, vhost) for pattern in patterns)
 
     def filter_visible_broker_ids(self, all_ids: Iterable[int]) -> list[int]:
-        """Return the IDs of the brokers that the user can see, in the given order."""
         return [broker_id for broker_id in all_ids if self.can_see_broker(broker_id)]
 
     def restrict_to_role(self, role: Role, broker_id: int | None = None, team_id: int | None = None) -> Rights:

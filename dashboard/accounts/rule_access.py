@@ -32,7 +32,6 @@ class RuleAccess:
 
     @classmethod
     def from_rights(cls, rights: Rights) -> RuleAccess:
-        """Create an instance from a user's permissions."""
         return cls(rights, {broker.name: broker for broker in Broker.objects.all() if rights.can_see_broker(broker.pk)})
 
     def has_role_on_broker_and_vhost(self, role: Role, broker_pattern: str, vhost_pattern: str) -> bool:

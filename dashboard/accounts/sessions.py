@@ -69,7 +69,6 @@ def start_session(request: HttpRequest, **_: Any) -> None:
 
 
 def reset_session_idle_timeout(request: HttpRequest) -> None:
-    """Restart the session's idle timeout."""
     details = request.session[DETAILS_KEY]
     if abs(clock.now_s() - details["active"]) >= _WRITE_EVERY_S:
         request.session[DETAILS_KEY] = _build_session_details(request, started=details["started"])

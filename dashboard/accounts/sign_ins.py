@@ -26,7 +26,6 @@ _REASONS_KEPT, _REASON_LENGTH = 10, 2000
 
 
 def record_sign_in_or_sign_out(request: HttpRequest, user: User, action: str, detail: str = "") -> None:
-    """Record a sign-in or sign-out."""
     address = get_client_ip_address(request)
     logger.info("%s signed %s from %s.", user.username, "in" if action == SIGN_IN else "out", address)
     _create_audit_entry(user.username, user, action, address, ActionOutcome.DONE, detail)

@@ -68,7 +68,6 @@ def build_token_audit_details(
     assistants_act: bool = False,
     allow_message_loss: bool = False,
 ) -> dict[str, str | bool | None]:
-    """Return the details of a new API token to record in the audit log."""
     return {
         "name": name,
         "expires": expires.isoformat() if expires else None,

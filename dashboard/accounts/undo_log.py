@@ -29,7 +29,6 @@ class UndoStep:
 
 
 def encrypt_undo_steps(steps: Sequence[UndoStep]) -> bytes:
-    """Encrypt undo steps for storage in the `AuditStep.sealed_undo` field."""
     return get_fernet().encrypt(msgspec.json.encode(steps)) if steps else b""
 
 

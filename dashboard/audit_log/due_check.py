@@ -41,7 +41,6 @@ def build_waiting_to_retry_filter(now_ms: int) -> Q:
 
 
 def has_entries_ready_to_forward(now_ms: int) -> bool:
-    """Return whether any audit entry is ready to be forwarded."""
     if settings.WARREN_AUDIT_FORWARD is None:
         return False
     return (

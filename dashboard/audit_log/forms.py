@@ -11,8 +11,6 @@ from dashboard.core.time_range.period import Period
 
 
 class AuditFilterForm(Form):
-    """The form for filtering the audit log."""
-
     who = OpenChoice("Member")
     action = OpenChoice("Action")
     object = Text("Object", example="Name contains", max_length=255)

@@ -57,8 +57,6 @@ class ObjectChangeRow:
 
 @dataclass(frozen=True, slots=True)
 class AuditRow:
-    """An audit entry prepared for display."""
-
     activity: VisibleAuditEntry
     icon: str
     tone: str
@@ -76,14 +74,12 @@ class AuditRow:
 
     @property
     def has_inline_changes(self) -> bool:
-        """Whether the entry has few enough changes to show them inline in the audit log."""
         first = self.changes[0] if len(self.changes) == 1 else None
         return first is not None and first.verb == "Changed" and len(first.fields) <= _INLINE_FIELDS
 
 
 @require_safe
 def audit_log_page(request: HttpRequest) -> HttpResponse:
-    """List the entries that the user may see."""
     rights = get_request_rights(request)
     form = AuditFilterForm(request.GET.dict(), audit_queries.list_filter_choices(rights))
     period = parse_period(request.GET.dict(), clock.now_ms())

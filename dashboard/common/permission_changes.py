@@ -5,8 +5,6 @@ from typing import Any
 
 from brokers.access.records import Change, RecordKind, Value
 
-# Re-exported for the `access` management command.
-
 _NONE = "none"
 _VERBS = {"created": "Add", "deleted": "Delete", "set": "Set", "cleared": "Clear", "new password": "New password for"}
 
@@ -21,7 +19,6 @@ class FieldChange:
 
     @property
     def is_changed(self) -> bool:
-        """Whether the field's value changed."""
         return self.before != self.after
 
 

@@ -39,12 +39,10 @@ class Scope:
 
     @property
     def cookie_value(self) -> str:
-        """The value of the cookie that remembers this scope."""
         return f"{self.broker_id or ''}:{quote(self.vhost, safe='')}"
 
 
 def parse_scope_from_url(request: HttpRequest) -> Scope:
-    """Return the broker and vhost that the URL names."""
     match = request.resolver_match
     broker_id = match.kwargs.get("broker_id") if match and match.route.startswith("brokers/") else None
     return Scope(broker_id, request.GET.get("vhost", "")[:LONGEST_VHOST])
@@ -81,7 +79,6 @@ def search_visible_vhosts(rights: Rights, broker_ids: Collection[int], search: s
 
 
 def find_brokers_with_vhost(vhost: str) -> set[int]:
-    """Return the IDs of the brokers that have a vhost of this name."""
     return {broker_id for broker_id, name in _list_vhosts() if name == vhost}
 
 

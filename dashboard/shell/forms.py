@@ -21,8 +21,6 @@ class FavoriteForm(Form):
 
 
 class SavedViewForm(Form):
-    """The form for saving the current page's URL under a name."""
-
     name = Text("Name", required=True, max_length=60, error_messages={"required": "Enter a name."})
     path = Name(required=True, max_length=4000, error_messages={"max_length": "This page's URL is too long to save."})
 

@@ -121,17 +121,14 @@ class Navigation:
 
     @property
     def initials(self) -> str:
-        """The user's initials, shown in the avatar."""
         return get_initials(self.username)
 
     @property
     def role_summary(self) -> str:
-        """A summary of the user's roles."""
         return describe_roles(self.rights, {pk: row.name for pk, row in self._rows.items()})
 
     @property
     def help_url(self) -> str:
-        """The URL of the documentation for the current page."""
         file = (self.page.manual or self.section.manual) if self.page and self.section else ""
         return reverse("pages:manual") + file
 
@@ -151,7 +148,6 @@ class Navigation:
         ]
 
     def list_allowed_brokers(self, page: Page) -> list[BrokerChoice]:
-        """Return the brokers on which the user may open a page."""
         return [choice for choice in self.brokers if self._is_page_allowed(page, [choice.id])]
 
     @cached_property
@@ -172,7 +168,6 @@ class Navigation:
 
     @property
     def section_url(self) -> str:
-        """The URL of the current sidebar entry."""
         return next((link.url for link in self.links if link.current), "")
 
     def _get_section_badge(self, section: Section) -> tuple[str, str]:
@@ -311,12 +306,10 @@ class Navigation:
 
     @property
     def all_brokers_url(self) -> str:
-        """The URL of the current page for all brokers."""
         return self.build_scope_url(Scope(None, self.scope.vhost))
 
     @property
     def all_vhosts_url(self) -> str:
-        """The URL of the current page for all vhosts."""
         return self.build_scope_url(Scope(self.scope.broker_id))
 
     def find_vhosts(self, search: str = "") -> tuple[list[Link], bool]:
@@ -332,7 +325,6 @@ class Navigation:
 
     @property
     def vhost_search_url(self) -> str:
-        """The URL of the vhost search for this page."""
         params = {"page": self._url_name, "broker": self.scope.broker_id or "", "vhost": self.scope.vhost}
         return f"{reverse('pages:scope_vhosts')}?{urlencode(params)}"
 

@@ -108,7 +108,6 @@ def reset_password(actor: Actor, member: User) -> str:
 
 
 def activate_member(actor: Actor, member: User) -> None:
-    """Let a deactivated member sign in again."""
     with _audit_member_action(actor, "user.activate", member) as done:
         was_active = member.is_active
         members.activate_user(member)

@@ -62,14 +62,12 @@ class Person:
 
 
 def get_api_rights(request: HttpRequest) -> Rights:
-    """Return the permissions of the request's user."""
     if isinstance(request, CommandRequest):
         return get_command_line_actor().rights
     return get_request_rights(request)
 
 
 def get_api_actor(request: HttpRequest) -> Actor:
-    """Return the request's user as the actor for an audited action."""
     if isinstance(request, CommandRequest):
         return get_command_line_actor()
     return get_request_actor(request, ActionSource.API)

@@ -196,5 +196,4 @@ def serialize_member(user: User) -> dict[str, Any]:
 
 
 def format_rfc3339(at: dt.datetime | None) -> str | None:
-    """Return a time as RFC 3339."""
     return format_timestamp(at.timestamp() * 1000 if at else None)

@@ -53,7 +53,6 @@ def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
 
 
 def serialize_token(request: HttpRequest, row: ApiToken) -> Token:
-    """Return a token without its secret."""
     return Token(
         id=row.pk,
         name=row.name,

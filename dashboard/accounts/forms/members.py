@@ -65,7 +65,6 @@ class PasswordForm(PasswordChangeForm):
         return old
 
     def clean(self) -> dict[str, Any] | None:
-        """Reject a new password that equals the current one."""
         cleaned = super().clean()
         old, new = self.cleaned_data.get("old_password"), self.cleaned_data.get("new_password1")
         if old and old == new:
@@ -74,8 +73,6 @@ class PasswordForm(PasswordChangeForm):
 
 
 class InvitationForm(SetPasswordForm):  # type: ignore[type-arg] # generic only in the stubs
-    """The form in which an invited member sets their first password."""
-
     error_messages = {"password_mismatch": "The passwords do not match."}
 
     def __init__(self, user: User, data: Any = None) -> None:
@@ -111,8 +108,6 @@ def _build_team_field() -> forms.Field:
 
 
 class TokenForm(forms.Form):
-    """The form for creating an API token with a name, a lifetime and optional permission limits."""
-
     LIFETIMES = [("30", "30 days"), ("90", "90 days"), ("365", "1 year"), ("0", "Never")]
     ROLES = [
         (Role.ADMINISTRATOR.value, "Same as yours"),
@@ -162,7 +157,6 @@ class TokenForm(forms.Form):
         return Role(self.cleaned_data["role"])
 
     def clean(self) -> dict[str, Any] | None:
-        """Enforce the limit on tokens per user."""
         if ApiToken.objects.filter(user=self.user).count() >= MAX_PER_MEMBER:
             raise ValidationError(f"You can have up to {MAX_PER_MEMBER} tokens. Revoke one first.")
         return super().clean()
@@ -174,8 +168,6 @@ class TokenForm(forms.Form):
 
 
 class PermissionsForm(forms.Form):
-    """The form for choosing an operator's optional permissions, such as purging messages or closing connections."""
-
     MEANINGS: ClassVar[dict[Permission, str]] = {
         Permission.PEEK: "The member can read, search and export message bodies and headers.",
         Permission.REPLAY: "The member can replay, move, archive and publish messages.",
@@ -193,7 +185,6 @@ class PermissionsForm(forms.Form):
 
     @property
     def permission_checkboxes(self) -> list[dict[str, Any]]:
-        """The label, description and checked state of each permission."""
         on = self["may"].value() or ()
         return [
             {
@@ -233,7 +224,6 @@ class GrantForm(PermissionsForm):
     team = _build_team_field()
 
     def clean(self) -> dict[str, Any] | None:
-        """Validate that a vhost pattern comes with a broker, and that a viewer isn't given operator permissions."""
         cleaned = super().clean()
         if self.cleaned_data.get("vhost_pattern") and self.cleaned_data.get("broker") is None:
             self.add_error("vhost_pattern", "Choose a broker, or leave the vhost pattern blank.")
@@ -252,8 +242,6 @@ class GrantForm(PermissionsForm):
 
 
 class ServiceTokenForm(TokenForm):
-    """The form in which an administrator creates a token for a service account."""
-
     def __init__(self, user: User, rights: Rights, data: Any = None) -> None:
         super().__init__(user, rights, data)
         self.fields["role"].choices = [(Role.ADMINISTRATOR.value, "Same as the account"), *self.ROLES[1:]]  # type: ignore[attr-defined]
@@ -261,8 +249,6 @@ class ServiceTokenForm(TokenForm):
 
 
 class NewMemberForm(GrantForm):
-    """The form for adding a member and giving them an initial role."""
-
     CREDENTIALS = [
         ("invitation", "Invitation link"),
         ("password", "Temporary password"),

@@ -30,16 +30,12 @@ class _GroupForm(forms.Form):
 
 
 class RoleMappingForm(_GroupForm, GrantForm):
-    """The form that maps a single sign-on group to a role."""
-
     def build_mapping(self) -> GroupMapping:
         """Return an unsaved mapping from the entered group to the selected role."""
         return mappings.build_role_mapping(self.cleaned_data["group"], *self.scope)
 
 
 class TeamMappingForm(_GroupForm):
-    """The form that maps a single sign-on group to a team."""
-
     team = forms.ModelChoiceField(
         Team.objects.order_by("name"),
         empty_label=None,
@@ -69,7 +65,6 @@ class PreviewForm(Form):
         return identity
 
     def clean(self) -> dict[str, Any] | None:
-        """Require a member or a group."""
         if not self.errors and not self.cleaned_data["member"] and not self.cleaned_data["groups"]:
             self.add_error("groups", "Enter a member or at least one group.")
         return super().clean()

@@ -95,7 +95,6 @@ def add_authenticator_app(request: HttpRequest, user: User, data: QueryDict | No
 @allow_during_two_factor_setup
 @_password_required
 def add_passkey(request: HttpRequest, user: User, data: QueryDict | None) -> HttpResponse:
-    """Register a passkey or security key."""
     form = AddPasskeyForm(user=user, data=data)
     if form.is_valid():
         name = form.cleaned_data["name"]
@@ -129,7 +128,6 @@ def remove_factor(request: HttpRequest, user: User, data: QueryDict | None, pk: 
 
 @_password_required
 def regenerate_codes(request: HttpRequest, user: User, data: QueryDict | None) -> HttpResponse:
-    """Replace the recovery codes."""
     if not get_factors(user).exists():
         return redirect("pages:security")
     if data is None:

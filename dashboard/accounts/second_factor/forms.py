@@ -95,8 +95,6 @@ class PasskeyForm(AuthenticateWebAuthnForm):  # type: ignore[misc] # allauth has
 
 
 class AddAppForm(ActivateTOTPForm):  # type: ignore[misc] # allauth has no types
-    """Confirms the setup of an authenticator app by verifying a code from the app."""
-
     code = _build_code_field("Six-digit code from the app")
 
     def __init__(self, request: HttpRequest, user: User, data: QueryDict | None) -> None:
@@ -113,8 +111,6 @@ class AddAppForm(ActivateTOTPForm):  # type: ignore[misc] # allauth has no types
 
 
 class AddPasskeyForm(AddWebAuthnForm):  # type: ignore[misc] # allauth has no types
-    """Verifies a new passkey."""
-
     name = forms.CharField(label="Name", required=False, max_length=80)
 
     def clean(self) -> dict[str, Any]:

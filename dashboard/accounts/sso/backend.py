@@ -17,7 +17,6 @@ class SsoBackend(BaseBackend):
     """An authentication backend that ends a member's session once their single sign-on access has expired."""
 
     def get_user(self, user_id: Any) -> User | None:
-        """Return the member, unless they are deactivated or their access has expired."""
         user = User.objects.filter(pk=user_id, is_active=True).first()
         return None if user is None or user.has_access_expired else user
 

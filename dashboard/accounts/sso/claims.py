@@ -62,7 +62,6 @@ def read_groups(config: OidcConfig, id_token: Mapping[str, Any], userinfo: Mappi
 
 
 def has_group_claim(config: OidcConfig, claims: Mapping[str, Any]) -> bool:
-    """Return whether any group claim is present."""
     return any(_get_claim(claims, name) is not None for name in config.group_claims)
 
 

@@ -85,7 +85,6 @@ def build_identity_updates(profile: Profile, identity: Identity) -> dict[str, An
 
 
 def explain_why_session_ended(identity: Identity) -> str:
-    """Return a message that tells a member why their session ended."""
     if identity.revoked:
         return "You were signed out because the identity provider ended your session or removed your account."
     if identity.isolated_failures and not identity.groups:

@@ -106,7 +106,6 @@ class OidcClient:
         return profile
 
     def build_oauth_client(self, callback_url: str) -> OAuth2Client:
-        """Return allauth's client for the token endpoint."""
         supported = self.discovery.get("token_endpoint_auth_methods_supported") or ()
         # Providers disagree about how to escape a secret in Basic authentication, so POST is preferred.
         default = "client_secret_post" if "client_secret_post" in supported else "client_secret_basic"

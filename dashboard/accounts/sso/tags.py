@@ -32,7 +32,6 @@ class SignInOptions:
 
 @register.simple_tag
 def sign_in_options(request: HttpRequest) -> SignInOptions:
-    """Return the sign-in methods for this request."""
     proxy_user = problem = ""
     try:
         if profile := read_profile_from_headers(request):

@@ -25,7 +25,6 @@ class SetupError(SsoError):
 
 
 def classify_token_error(error: RejectedError, *, is_refresh: bool) -> SsoError:
-    """Return the error to raise for a rejected token request."""
     if error.description.startswith(_ENTRA_THROTTLING):
         return RateLimitError("The identity provider is throttling Warren's requests. Try again later.")
     if error.code == "invalid_grant":

@@ -22,7 +22,6 @@ from dashboard.accounts.rights import load_rights
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def reset_password(request: HttpRequest, pk: int) -> HttpResponse:
-    """Set a temporary password."""
     member = get_object_or_404(User, pk=pk)
     if request.method == "POST":
         if member.pk == request.user.pk:
@@ -39,7 +38,6 @@ def reset_password(request: HttpRequest, pk: int) -> HttpResponse:
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def renew_invitation(request: HttpRequest, pk: int) -> HttpResponse:
-    """Replace a member's invitation link."""
     member = get_object_or_404(User, pk=pk)
     if request.method == "POST":
         try:
@@ -54,7 +52,6 @@ def renew_invitation(request: HttpRequest, pk: int) -> HttpResponse:
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def create_token(request: HttpRequest, pk: int) -> HttpResponse:
-    """Create an API token for a service account."""
     account = get_object_or_404(User, pk=pk, kind=User.Kind.SERVICE)
     form = ServiceTokenForm(account, load_rights(account), request.POST if request.method == "POST" else None)
     token = ""
@@ -79,12 +76,10 @@ def create_token(request: HttpRequest, pk: int) -> HttpResponse:
 
 
 def render_temporary_password_page(request: HttpRequest, member: User, password: str, *, new: bool) -> HttpResponse:
-    """Render the page that shows a temporary password."""
     return render(request, "accounts/members/password.html", {"person": member, "password": password, "new": new})
 
 
 def render_invitation_link_page(request: HttpRequest, member: User, secret: str) -> HttpResponse:
-    """Render the page that shows an invitation link."""
     context = {
         "person": member,
         "url": invitations.build_invitation_url(request, secret),

@@ -123,7 +123,6 @@ def grant_user_role(request: HttpRequest, pk: int) -> HttpResponse:
 @require_global_admin
 @_any_method
 def update_permissions_of_grant(request: HttpRequest, pk: int, grant_pk: int) -> HttpResponse:
-    """Set the individual permissions that come with a member's operator role."""
     person = _get_member_or_404(pk)
     if request.method != "POST":
         return redirect("pages:user", pk)
@@ -158,7 +157,6 @@ def revoke_user_grant(request: HttpRequest, pk: int, grant_pk: int) -> HttpRespo
 @require_global_admin
 @_any_method
 def activate_or_deactivate_user(request: HttpRequest, pk: int) -> HttpResponse:
-    """Activate or deactivate a member, depending on the `active` POST field."""
     person = _get_member_or_404(pk)
     if request.method != "POST":
         return redirect("pages:user", pk)
@@ -200,7 +198,6 @@ def remove_user(request: HttpRequest, pk: int) -> HttpResponse:
 @require_global_admin
 @_any_method
 def revoke_user_token(request: HttpRequest, pk: int, token_pk: int) -> HttpResponse:
-    """Revoke one of a member's API tokens."""
     person = _get_member_or_404(pk)
     if request.method == "POST":
         row = get_object_or_404(ApiToken, pk=token_pk, user=person)

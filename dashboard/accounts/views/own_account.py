@@ -173,7 +173,6 @@ def token_list(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "POST"])
 def revoke_token(request: HttpRequest, pk: int) -> HttpResponse:
-    """Revoke one of the current user's tokens."""
     if request.method == "POST":
         user = _get_signed_in_user(request)
         row = get_object_or_404(ApiToken, pk=pk, user=user)

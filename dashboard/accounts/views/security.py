@@ -54,7 +54,6 @@ def revoke_sessions(request: HttpRequest, pk: int | None = None) -> HttpResponse
 
 @require_http_methods(["GET", "POST"])
 def reset_second_factor(request: HttpRequest, pk: int) -> HttpResponse:
-    """Confirm and reset a member's second factor."""
     member = _get_member_or_404(request, pk)
     if request.method == "GET":
         return render(

@@ -75,7 +75,6 @@ def check_identity_provider(request: HttpRequest) -> HttpResponse:
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def add_group_mapping(request: HttpRequest, *, to_team: bool = False) -> HttpResponse:
-    """Map an identity provider's group to a role or a team."""
     form = (TeamMappingForm if to_team else RoleMappingForm)(request.POST if request.method == "POST" else None)
     if form.is_valid():
         mapping = form.build_mapping()

@@ -150,7 +150,6 @@ class Preview:
 
     @property
     def broker_names(self) -> str:
-        """The names of the brokers, separated by commas."""
         return ", ".join(broker.name for broker in self.brokers)
 
     @property

@@ -28,8 +28,6 @@ class QuickFilterLink:
 
 @dataclass(frozen=True, slots=True)
 class Option:
-    """An option in a dropdown."""
-
     value: str
     word: str
     chosen: bool

@@ -266,7 +266,6 @@ class Listing[Q: ListQuery, R: Sized, L: RowData](ABC):
 
     @property
     def sortable_column_keys(self) -> tuple[str, ...]:
-        """The keys of the sortable columns."""
         return tuple(column.key for column in self.columns if column.order is not None)
 
     def get_sort_function(self, key: str) -> Callable[[R], Floats] | None:

@@ -81,7 +81,6 @@ class ListPage[Q: ListQuery]:
 
     @property
     def is_multi_broker(self) -> bool:
-        """Whether the list covers several brokers."""
         return self.broker is None and len(self.all_facts) > 1
 
     @property
@@ -100,12 +99,10 @@ class ListPage[Q: ListQuery]:
 
     @property
     def no_broker_message(self) -> str:
-        """The message shown before any broker has been added."""
         return f"Add a broker to see its {self.listing.things}."
 
     @property
     def filter_names(self) -> Collection[str]:
-        """The names of the list's filters."""
         return get_filters(type(self.params))
 
     @property
@@ -152,7 +149,6 @@ class ListPage[Q: ListQuery]:
 
     @property
     def column_picker_options(self) -> tuple[Option, ...]:
-        """The options in the column picker."""
         # A default column that is hidden because it is empty stays selected.
         selected, _ = get_visible_columns(self.listing.columns, self.params.cols, several=self.is_multi_broker)
         keys = {column.key for column in selected}

@@ -75,7 +75,6 @@ def declare_boolean_filter(
 
 
 def declare_choice_filter[E: StrEnum](usual: E, says: str, *chips: QuickFilter, word: str, unset: E) -> E:
-    """Declare a filter that takes one of an enum's values."""
     return field(default=usual, metadata={_FILTER: Filter(says, "", chips, type(usual), word=word, unset=unset)})
 
 
@@ -105,7 +104,6 @@ class ListQuery:
 
     @property
     def sort_key(self) -> str:
-        """The key of the column to sort by."""
         return self.sort.removeprefix("-")
 
     @property
@@ -139,7 +137,6 @@ class ListQuery:
         return f"?{encoded}" if encoded else ""
 
     def to_subscription_params(self) -> dict[str, str | list[str]]:
-        """Return the query as live subscription parameters."""
         params: dict[str, str | list[str]] = dict(self.to_url_params())
         if self.cols:
             params["cols"] = list(self.cols)

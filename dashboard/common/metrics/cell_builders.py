@@ -108,7 +108,6 @@ def explain_why_total_is_unknown(facts: VisibleBrokerState, name: str) -> str:
 
 
 def explain_missing_data(facts: VisibleBrokerState) -> str:
-    """Return the reason why a broker has no current metrics."""
     if facts.condition is Condition.PAUSED:
         return f"Polling is paused for {facts.name}."
     if facts.condition is Condition.NEW:

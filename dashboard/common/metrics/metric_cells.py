@@ -51,7 +51,6 @@ def describe_lag_calculation(source: float) -> str:
 
 
 def build_drain_time_cell(seconds: float, why: str) -> Cell:
-    """Format the estimated time until a queue is empty, for live display."""
     if math.isnan(seconds):
         return Cell(text=formats.UNKNOWN, unknown=why)
     return Cell(text=formats.format_drain_time(seconds), exact=_NEVER if math.isinf(seconds) else "", zero=seconds == 0)

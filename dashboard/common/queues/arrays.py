@@ -66,7 +66,6 @@ class TextColumn:
         return [self.values[code] for code in np.flatnonzero(np.bincount(self.codes + 1)[1:]).tolist()]
 
     def select_rows(self, rows: Indices) -> TextColumn:
-        """Return a column that contains only the given rows."""
         return TextColumn(self.values, self.codes[rows])
 
 
@@ -328,7 +327,6 @@ class QueueRows:
         return _concatenate_arrays(columns, np.float64)
 
     def get_or_compute_text_column(self, name: str, make: Callable[[QueueRows], TextColumn]) -> TextColumn:
-        """Return a derived text column, computing it on first use."""
         if name not in self._texts:
             self._texts[name] = make(self)
         return self._texts[name]

@@ -126,7 +126,6 @@ def select_badges(state: State, concerns: BadgeInputs) -> tuple[Badge, ...]:
 
 
 def list_row_badges(rows: QueueRows, chosen: Indices) -> list[tuple[Badge, ...]]:
-    """Return the badges of the given queues in a list."""
     columns = (
         get_state_ranks(rows),
         _flag_lagging_queues(rows),

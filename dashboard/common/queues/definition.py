@@ -36,8 +36,6 @@ class OverriddenSetting:
 
 @dataclass(frozen=True, slots=True)
 class SettingRow:
-    """A queue setting's effective value and its source."""
-
     name: str
     text: str
     note: str

@@ -19,7 +19,6 @@ def get_owner_column(rows: QueueRows) -> TextColumn:
 
 
 def list_owner_names(rows: QueueRows) -> list[str]:
-    """Return the names of the teams that own any of the rows."""
     return get_owner_column(rows).list_used_values()
 
 

@@ -51,7 +51,6 @@ class QueueRowData:
 
     @property
     def key(self) -> str:
-        """A unique row ID, used to address the row in live updates."""
         return build_queue_key(self.part.broker_id, self.queue.slot)
 
     @property
@@ -64,7 +63,6 @@ class QueueRowData:
 
     @property
     def at_ms(self) -> int | None:
-        """When the metrics were collected, in Unix milliseconds."""
         return self.part.snapshot.at_ms if self.part.snapshot else None
 
     def get_metric(self, name: str) -> float:
@@ -148,12 +146,10 @@ def add_sparkline_values(
 
 
 def build_text_sort_function(name: str) -> Callable[[QueueRows], Floats]:
-    """Return a sort function for a text field."""
     return lambda rows: rows.get_text_column(name).get_sort_keys()
 
 
 def build_metric_sort_function(name: str) -> Callable[[QueueRows], Floats]:
-    """Return a sort function for a metric."""
     return lambda rows: rows.get_metric(name)
 
 

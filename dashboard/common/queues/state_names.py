@@ -33,8 +33,6 @@ class State(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Badge:
-    """A badge that shows a queue's state, with its icon, label, description and border color."""
-
     icon: str
     word: str
     says: str

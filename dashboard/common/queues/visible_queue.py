@@ -66,7 +66,6 @@ class VisibleQueue:
 
     @property
     def stale(self) -> bool:
-        """Whether the broker's data is out of date."""
         return not self.facts.has_fresh_data
 
     @property

@@ -13,7 +13,6 @@ from dashboard.common.queues.verdicts import load_verdicts
 
 
 def build_visible_queue_rows(rights: Rights, all_facts: Sequence[VisibleBrokerState]) -> QueueRows:
-    """Return the queues on the given brokers that the user can see."""
     parts = []
     for facts in all_facts:
         if facts.snapshot is None:

@@ -56,7 +56,6 @@ app_name = "api"
 
 
 def build_api() -> NinjaAPI:
-    """Return the API with all routers."""
     ninja = NinjaAPI(
         title="Warren",
         version="1",

@@ -31,8 +31,6 @@ class Subscribe(msgspec.Struct, frozen=True, tag_field="op", tag="subscribe"):
 
 
 class Unsubscribe(msgspec.Struct, frozen=True, tag_field="op", tag="unsubscribe"):
-    """End a subscription."""
-
     sub: Annotated[str, Meta(min_length=1, max_length=64)]
 
 

@@ -9,5 +9,4 @@ class SubscriptionRefused(Exception):  # noqa: N818 # it is an answer, not a fai
 
 
 def build_broker_not_found_error() -> SubscriptionRefused:
-    """Return the error for a broker that doesn't exist or that the user can't access."""
     return SubscriptionRefused("Broker not found, or you don't have access to it.")

@@ -222,7 +222,6 @@ _watchers: WeakKeyDictionary[asyncio.AbstractEventLoop, SnapshotWatcher] = WeakK
 
 
 def get_snapshot_watcher() -> SnapshotWatcher:
-    """Return the SnapshotWatcher of the running event loop."""
     loop = asyncio.get_running_loop()
     if loop not in _watchers:
         _watchers[loop] = SnapshotWatcher()

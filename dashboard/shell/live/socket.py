@@ -130,7 +130,6 @@ class LiveSocket:
             await self._close(codes[0])
 
     def on_brokers_changed(self, brokers: frozenset[int] | None, epoch: int) -> None:
-        """Schedule an update for the subscriptions that watch the changed brokers."""
         self._newest_epoch = epoch
         self._subscriptions.schedule_updates(brokers)
         self._news.set()
@@ -140,7 +139,6 @@ class LiveSocket:
         self._news.set()
 
     def on_database_unavailable(self) -> None:
-        """Close the socket because the database is unavailable."""
         self._lost = True
         self._news.set()
 

@@ -79,17 +79,14 @@ class Subscriptions:
         return True
 
     def unsubscribe(self, sub: str) -> None:
-        """Remove a subscription if it exists."""
         self._by_name.pop(sub, None)
 
     def record_ack(self, seq: int) -> None:
-        """Record that the browser acknowledged a frame."""
         for subscription in self._by_name.values():
             if subscription.unacked == seq:
                 subscription.unacked = None
 
     def pause_updates(self) -> None:
-        """Pause all updates while the browser tab is hidden."""
         self.hidden = True
 
     def resume_updates(self) -> None:

@@ -107,7 +107,6 @@ def _build_overview_numbers(rights: Rights, params: Params, _zone: dt.tzinfo, no
 
 
 def _build_all_brokers_view(rights: Rights, _params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for all brokers and their totals."""
     page = _load_overview_page(rights, {}, now_ms)
     return msgspec.structs.replace(page.build_live_view(), cells=build_live_overview_values(page, zone))
 
@@ -131,7 +130,6 @@ def _build_problems_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_m
 
 
 def _build_problem_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for the problem identified by the `broker` and `key` parameters."""
     problem = find_problem(rights, _require_broker_id(params), _get_text_param(params, "key"), now_ms)
     if problem is None:
         raise SubscriptionRefused("This problem doesn’t exist, or you don’t have access to it.")
@@ -246,19 +244,16 @@ def _build_list_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: i
 
 
 def _build_view_function_for_list(name: str) -> TopicView:
-    """Return a function that computes the live data for a list page, such as the queue list."""
     return lambda rights, params, zone, now_ms: _build_list_view(rights, {**params, "list": name}, zone, now_ms)
 
 
 def _build_replays_view(rights: Rights, params: Params, zone: dt.tzinfo, _now_ms: int) -> View:
-    """Return the live data for the list of replays."""
     show, page = parse_replay_filter(params.get("show")), parse_page_number(params.get("page"))
     broker_id, vhost = _parse_optional_broker_id(params), _get_text_param(params, "vhost")
     return build_replay_list(rights, zone, show, page, broker_id=broker_id, vhost=vhost).build_live_view()
 
 
 def _build_replay_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for a replay's page."""
     replay_id = params.get("replay")
     number = parse_page_number(params.get("page"))
     page = (

@@ -141,7 +141,6 @@ _views: WeakKeyDictionary[asyncio.AbstractEventLoop, ViewCache] = WeakKeyDiction
 
 
 def get_view_cache() -> ViewCache:
-    """Return the running event loop's view cache."""
     loop = asyncio.get_running_loop()
     if loop not in _views:
         _views[loop] = ViewCache()

@@ -45,7 +45,6 @@ class ObjectAction:
     note: str = ""
 
     def build_palette_entry(self, hit: SearchHit, nearness: MatchQuality) -> PaletteEntry:
-        """Return the command palette entry that runs this action on the object found by a search."""
         item = hit.item
         query = {"vhost": item.vhost, self.parameter: item.name}
         return PaletteEntry(

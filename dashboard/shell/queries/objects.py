@@ -16,30 +16,24 @@ SHOWN = 10
 
 
 class SearchHit(NamedTuple):
-    """An object that matches a search."""
-
     category: Category
     item: SearchItem
     nearness: MatchQuality
 
     @property
     def name(self) -> str:
-        """The object's name."""
         return self.item.name
 
     @property
     def label(self) -> str:
-        """The object's name, formatted for display."""
         return format_display_name(self.item.name)
 
     @property
     def location(self) -> tuple[str, ...]:
-        """The object's vhost and broker."""
         return () if self.category is BROKERS else self.item.location
 
     @property
     def url(self) -> str:
-        """The URL of the object's page."""
         return self.category.url(self.item)
 
     def get_sort_key(self) -> tuple[bool, int, int, str, tuple[str, ...]]:
@@ -62,7 +56,6 @@ class SearchHitGroup:
 
     @property
     def omitted_count(self) -> int:
-        """The number of hits that are left out."""
         return self.total - len(self.hits)
 
 

@@ -35,8 +35,6 @@ ACTIONS_ONLY = ">"
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """A section of the command palette's results, with a heading and its entries."""
-
     title: str
     entries: list[PaletteEntry]
 

@@ -64,7 +64,6 @@ LINES = ("ready", "publish", "confirm", "deliver", "ack", "redeliver", "dead")
 
 
 def build_example_cells(now_ms: int) -> Cells:
-    """Return example values for the component gallery, covering every value type and state."""
     wave: list[float | None] = [round(40 + 9 * math.sin(step / 5) + 3 * math.sin(step)) for step in range(60)]
     gap = [*wave[:28], *[None] * 12, *wave[40:]]
     cells: Cells = {f"c.state.{icon}": Cell(text=word, state=icon) for icon, word, _ in STATES}

@@ -27,8 +27,6 @@ from dashboard.shell.list_registry import LISTS
 
 
 def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
-    """Return a Django view that renders the given list, such as the queue list."""
-
     @require_safe
     def list_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
         rights = get_request_rights(request)
@@ -69,7 +67,6 @@ def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpRespon
 
 @require_POST
 def save_queue_columns(request: HttpRequest) -> HttpResponse:
-    """Save the user's choice of columns for the queue list."""
     person = request.user
     if not isinstance(person, User):  # the middleware admits only signed-in users
         raise PermissionDenied

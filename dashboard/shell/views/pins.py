@@ -43,7 +43,6 @@ def set_favorite(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_POST
 def save_view(request: HttpRequest) -> HttpResponse:
-    """Save a page's URL under a name."""
     form = SavedViewForm(request.POST)
     if not form.is_valid():
         return _build_error_response(_get_first_error(form))
@@ -56,7 +55,6 @@ def save_view(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 def remove_favorite_or_saved_view(request: HttpRequest, pin_id: int) -> HttpResponse:
-    """Remove one of the member's own favorites or saved views."""
     Pin.objects.filter(user=_get_current_member(request), pk=pin_id).delete()
     return render(request, "shell/pins.html")
 
