@@ -148,20 +148,13 @@ class AuditedAction:
 def get_request_actor(
     request: HttpRequest, via: ActionSource = ActionSource.PAGE, rights: Rights | None = None
 ) -> Actor:
-    """Return the actor for a request.
-
-    Permissions come from the session by default. API views have no session, so they pass the token's permissions as
-    `rights`.
-    """
+    """Return the actor for a request. It has the permissions of the request's user, unless `rights` is given."""
     rights = get_request_rights(request) if rights is None else rights
     return Actor(rights, via, rights.username or "nobody", get_client_ip_address(request))
 
 
 def get_command_line_actor() -> Actor:
-    """Return the actor for a management command.
-
-    This actor has all permissions, because anyone who can run a command already has the database and the keys.
-    """
+    """Return an actor with all permissions, because anyone who can run a command has the database and the keys."""
     return Actor(_EVERYTHING, ActionSource.COMMAND, f"{_get_system_username()} on the command line")
 
 
@@ -262,10 +255,7 @@ def record_refusal(
 
 
 def redact_secrets(value: Any) -> Any:
-    """Return a JSON value with anything that looks like a secret replaced or removed.
-
-    This covers values under keys such as `password` or `token`, credentials in URLs, and bearer tokens.
-    """
+    """Return a JSON value without bearer tokens, credentials in URLs, and values under keys such as `password`."""
     if isinstance(value, Mapping):
         return {
             _sanitize_text(str(key), 100): HIDDEN if is_secret_name(str(key)) and item else redact_secrets(item)

@@ -25,10 +25,7 @@ def describe_role(
     permissions: Iterable[Permission] = (),
     team: Team | None = None,
 ) -> str:
-    """Describe a role and its scope, including an operator's permissions.
-
-    For example: `operator on shop, vhosts tenant-* (can peek at and replay messages)`.
-    """
+    """Describe a role, such as `operator on shop, vhosts tenant-* (can peek at and replay messages)`."""
     title = f"{role.value} of team {team.name}’s queues" if team else role.value
     words = f"{title} on {describe_scope(broker.name if broker else None, vhost_pattern)}"
     on = frozenset(permissions) if role == Role.OPERATOR else frozenset()

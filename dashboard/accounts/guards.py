@@ -21,10 +21,7 @@ from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Rights, 
 
 @dataclass(frozen=True, slots=True)
 class PermissionTarget:
-    """The queue, vhost or broker on which a permission is required.
-
-    An empty `vhost` means the whole broker. If `broker` is None, the permission is required on all brokers.
-    """
+    """Where a permission is required. An empty `vhost` means the whole broker, and no `broker` means all brokers."""
 
     broker: Broker | None = None
     vhost: str = ""
@@ -125,10 +122,7 @@ def require_role(
 def require_permission(
     rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = "", queue: QueueName = None
 ) -> None:
-    """Raise RefusedError (403) unless the user has the permission on the given broker, vhost or queue.
-
-    If the user can't even see the broker or vhost, raise Http404 instead.
-    """
+    """Like `require_role`, but for a permission."""
     if rights.has_permission(permission, broker.pk if broker else None, vhost or None, queue):
         return
     _require_broker_and_vhost_access(rights, broker, vhost)

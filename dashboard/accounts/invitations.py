@@ -35,10 +35,7 @@ def build_invitation_url(request: HttpRequest, secret: str) -> str:
 
 
 def find_invitation(secret: str) -> Invitation | None:
-    """Return the invitation with this secret token.
-
-    Return None if the invitation has been used or has expired, or if its member is deactivated.
-    """
+    """Return the invitation with this secret, or None if it was used, has expired or its member is deactivated."""
     valid = Invitation.objects.filter(expires_at__gt=clock.now(), user__is_active=True)
     return valid.select_related("user").filter(digest=hash_token(secret)).first()
 

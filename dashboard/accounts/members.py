@@ -53,10 +53,7 @@ def list_users_with_second_factor_status() -> QuerySet[User]:
 
 
 def clean_username(text: str) -> str:
-    """Normalize a new member's username.
-
-    Raises ValidationError if the name is invalid or already taken, ignoring case.
-    """
+    """Normalize a new member's username. Raises ValidationError if it is invalid or already taken, ignoring case."""
     username: str = User.normalize_username(text)
     UnicodeUsernameValidator(message="Use only alphanumeric characters and @ . + - _ in a username.")(username)
     if len(username) > USERNAME_MAX_LENGTH:
@@ -88,10 +85,7 @@ def add_member(
     permissions: Iterable[Permission] = (),
     team: Team | None = None,
 ) -> tuple[User, str]:
-    """Create a member with a temporary password, and return the member and the password.
-
-    The member must change the password at their first sign-in. If `role` is not None, they are granted that role.
-    """
+    """Create a member, and return them with a temporary password that they must change at their first sign-in."""
     password = generate_password()
     user = create_user(username, User.Kind.LOCAL)
     user.must_change_password = True
@@ -103,10 +97,7 @@ def add_member(
 
 
 def reset_password(user: User) -> str:
-    """Set and return a new temporary password, and clear any sign-in lockout.
-
-    The user's sessions end, but their API tokens keep working.
-    """
+    """Set and return a temporary password, and clear any lockout. Sessions end, but API tokens keep working."""
     if not user.is_local:
         raise ActionRefusedError(f"{user.username} is not a local account and can't have a password.")
     Invitation.objects.filter(user=user).delete()
@@ -167,10 +158,7 @@ def grant_role(
 
 
 def set_permissions(row: Grant, permissions: Collection[Permission]) -> None:
-    """Set the optional permissions, such as purging, on a grant of the operator role.
-
-    Raises ActionRefusedError if the grant has since been deleted or changed to another role.
-    """
+    """Set an operator's optional permissions. Raises ActionRefusedError if the grant was deleted or changed role."""
     _refuse_if_role_comes_from_group(row)
     if row.team_id and (error := describe_invalid_team_limit(row.role, permissions)):
         raise ActionRefusedError(error)
@@ -210,10 +198,7 @@ def activate_user(user: User) -> None:
 
 
 def delete_user(user: User) -> None:
-    """Delete a user with their grants and tokens. Their audit log entries remain.
-
-    Raises LastAdministratorError.
-    """
+    """Delete a user with their grants and tokens, but not their audit log entries. Raises LastAdministratorError."""
     with _protect_last_administrator(f"{user.username} is the last administrator of all brokers."):
         user.delete()
 

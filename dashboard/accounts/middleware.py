@@ -79,10 +79,7 @@ def allow_temporary_password(view: View) -> View:
 
 
 def allow_during_two_factor_setup(view: View) -> View:
-    """Mark a view as open to users who haven't finished setting up required two-factor authentication.
-
-    This also applies `allow_temporary_password` to the view.
-    """
+    """Open a view to users who must still set up a second factor, and to those with a temporary password."""
     view.enrollment_ok = True  # type: ignore[attr-defined]
     return allow_temporary_password(view)
 

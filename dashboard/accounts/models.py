@@ -12,10 +12,7 @@ from brokers.teams.models import Team
 
 
 class Role(models.TextChoices):
-    """The role that a grant gives. Each role includes the permissions of the lower roles.
-
-    Roles compare by rank (viewer < operator < administrator), not alphabetically.
-    """
+    """The role that a grant gives. Roles compare by rank, not alphabetically, and each includes the lower ones."""
 
     VIEWER = "viewer", "Viewer"
     OPERATOR = "operator", "Operator"
@@ -92,10 +89,7 @@ class User(AbstractUser):
 
     @property
     def has_access_expired(self) -> bool:
-        """Whether the access period of a single sign-on member has ended.
-
-        If so, the member's sessions and API tokens don't work until the member signs in again.
-        """
+        """Whether single sign-on access has ended. If so, sessions and API tokens don't work until the next sign-in."""
         return self.access_expires_at is not None and self.access_expires_at <= clock.now()
 
 
@@ -270,10 +264,7 @@ class AuditEntry(models.Model):
 
 
 class AuditStep(models.Model):
-    """A record of one request sent to a broker during an audited action.
-
-    The record is created before the request is sent, and is kept for 30 days.
-    """
+    """A request to a broker during an audited action. It is recorded before it is sent, and kept for 30 days."""
 
     class State(models.TextChoices):
         """The result of a request to the broker. It stays `started` if Warren was interrupted."""
@@ -303,10 +294,7 @@ class AuditStep(models.Model):
 
 
 class RightsEpoch(models.Model):
-    """A single-row counter that is incremented whenever a user's permissions, password or status change.
-
-    Open WebSockets poll the counter to know when to reload permissions.
-    """
+    """A single-row counter of changes to users' permissions, passwords and status. Open WebSockets poll it."""
 
     value = models.PositiveBigIntegerField(default=0)
 

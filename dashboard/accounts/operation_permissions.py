@@ -26,10 +26,7 @@ def get_requirements(operation: Operation) -> Requirements:
 def can_run_operation(
     rights: Rights, operation: Operation, broker_id: int, vhost: str = "", name: QueueName = None
 ) -> bool:
-    """Return whether the user may run the operation in the vhost, on the object with this `name`.
-
-    If `vhost` is empty, the user must be allowed to run it on the whole broker.
-    """
+    """Return whether the user may run the operation on the object `name`. An empty `vhost` is the whole broker."""
     permission = _PERMISSIONS.get(operation.right)
     if operation.right is RequiredPermission.MANAGE_BROKER:
         vhost = ""

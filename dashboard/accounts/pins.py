@@ -21,10 +21,7 @@ class PinError(Exception):
 
 
 def list_favorites_and_saved_views(rights: Rights) -> list[Pin]:
-    """Return the user's favorites and saved views, sorted by name.
-
-    Entries for brokers or vhosts that the user can no longer access are left out.
-    """
+    """Return the user's pins sorted by name, except those on brokers or vhosts that they can no longer access."""
     if rights.user_id is None:
         return []
     pins = Pin.objects.filter(user_id=rights.user_id).select_related("broker")

@@ -82,10 +82,7 @@ class Scope:
 
     @property
     def covers_all_brokers(self) -> bool:
-        """Whether the scope covers all brokers.
-
-        A scope that has a vhost pattern but no broker is invalid, so this is False for it.
-        """
+        """A scope with a vhost pattern but no broker is invalid, so it doesn't cover all brokers."""
         return self.broker_id is None and not self.vhost_pattern
 
     def has_permission(self, permission: Permission) -> bool:
@@ -197,10 +194,7 @@ class Rights:
         return self.has_role(Role.VIEWER, broker_id, vhost)
 
     def build_vhost_predicate_for_role(self, broker_id: int, role: Role = Role.VIEWER) -> Callable[[str], bool]:
-        """Return a function that takes a vhost name and checks whether the user has at least `role` there.
-
-        Use it to check many vhosts, because it is faster than calling `has_role` for each one.
-        """
+        """Return a test for at least `role` on a vhost. For many vhosts, it is faster than calling `has_role`."""
         scopes = [scope for scope in self.scopes if scope.role >= role]
         if any(scope.covers(broker_id, None) for scope in scopes):
             return lambda _vhost: True
@@ -248,10 +242,7 @@ NOBODY = Rights()
 
 
 def load_rights(user: User | AnonymousUser) -> Rights:
-    """Load a user's permissions in one query. Anonymous and deactivated users have none.
-
-    If the user authenticated with an API token, the token's limits apply.
-    """
+    """Load a user's permissions in one query, within their token's limits. Anonymous and inactive users have none."""
     if not isinstance(user, User) or not user.is_active or user.pk is None or user.has_access_expired:
         return NOBODY
     return build_rights(user, Grant.objects.filter(user_id=user.pk), user.token)

@@ -65,10 +65,7 @@ class RuleAccess:
         return sorted({(names[one.broker_id], one.vhost_pattern) for one in scopes if one.broker_id in names})
 
     def describe_missing_role_for_rule(self, role: Role) -> str:
-        """Return the error message for a rule that covers brokers or vhosts on which the user lacks `role`.
-
-        The message lists only what the user has access to, so it doesn't reveal that other brokers or vhosts exist.
-        """
+        """Return the error for a rule that exceeds the user's `role`. It never reveals hidden brokers or vhosts."""
         places = [
             f"vhost “{format_display_name(vhost)}” on “{format_display_name(broker)}”"
             if vhost
@@ -82,10 +79,7 @@ class RuleAccess:
 
 
 def is_rule_applicable(rule: Rule, broker: Broker | None, vhost: str) -> bool:
-    """Return whether a rule can fire on the given broker and vhost.
-
-    Pass `broker=None` to skip the broker check, or an empty `vhost` to skip the vhost check.
-    """
+    """Return whether a rule can fire on a broker and vhost. None or "" skips the check of that argument."""
     return (broker is None or fnmatchcase(broker.name, rule.broker or "*")) and (
         not vhost or (rule.kind in IN_VHOSTS and fnmatchcase(vhost, rule.vhost or "*"))
     )

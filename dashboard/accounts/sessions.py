@@ -59,10 +59,7 @@ class ActiveSession:
 
 
 def start_session(request: HttpRequest, **_: Any) -> None:
-    """Record the sign-in time, from which the session's idle timeout and maximum lifetime are measured.
-
-    This is a receiver for Django's `user_logged_in` signal.
-    """
+    """On `user_logged_in`, record the time from which the idle timeout and the maximum lifetime are measured."""
     request.session[DETAILS_KEY] = _build_session_details(request, started=clock.now_s())
     # An abandoned single sign-on attempt leaves a short expiry behind.
     request.session.set_expiry(None)
@@ -146,10 +143,7 @@ def _iter_signed_in_sessions(user: User | None) -> Iterator[tuple[Session, dict[
 
 
 def _is_session_valid_for_user(data: Mapping[str, Any] | SessionBase, user: User) -> bool:
-    """Return whether the session is still valid for the user.
-
-    It becomes invalid if the user's password changes or their single sign-on access expires.
-    """
+    """A session becomes invalid if the user's password changes or their single sign-on access expires."""
     if user.has_access_expired or data.get(BACKEND_SESSION_KEY) not in settings.AUTHENTICATION_BACKENDS:
         return False
     valid = [user.get_session_auth_hash(), *user.get_session_auth_fallback_hash()]

@@ -34,10 +34,7 @@ def record_sign_in_or_sign_out(request: HttpRequest, user: User, action: str, de
 def record_refused_sign_in(
     request: HttpRequest, who: str, reason: str, user: User | None = None, details: dict[str, str] | None = None
 ) -> None:
-    """Record a sign-in that was refused for a reason other than a wrong password.
-
-    Identical refusals within 15 minutes are recorded only once.
-    """
+    """Record a refusal for a reason other than a wrong password. Identical ones within 15 minutes count once."""
     who, address = who[:150], get_client_ip_address(request)
     recent = AuditEntry.objects.filter(action=SIGN_IN, who=who, address=address, at__gte=clock.now() - _TOGETHER)
     reasons = list(recent.filter(outcome=ActionOutcome.REFUSED).values_list("detail", flat=True))

@@ -18,11 +18,7 @@ RETENTION: Final = timedelta(days=30)
 
 @dataclass(frozen=True, slots=True)
 class UndoStep:
-    """A broker operation that undoes part of an action.
-
-    `left_as` is the state in which the action left the affected object, such as a queue. It is "" if the state wasn't
-    recorded.
-    """
+    """An operation that undoes part of an action. `left_as` is its object's state after the action, if recorded."""
 
     step: Step
     left_as: str = ""

@@ -22,10 +22,7 @@ _SYSTEMS = {
 
 
 def describe_user_agent(header: str) -> str:
-    """Summarize a User-Agent header, for example as "Firefox on Linux".
-
-    If the client is not a known browser, return the start of the header.
-    """
+    """Return text such as "Firefox on Linux", or the start of the header if the client is not a known browser."""
     browser, system = (
         next((name for marker, name in names.items() if marker in header), "") for names in (_BROWSERS, _SYSTEMS)
     )

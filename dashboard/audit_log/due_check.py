@@ -23,10 +23,7 @@ def get_unforwarded_entries() -> QuerySet[AuditEntry]:
 
 
 def get_entries_ready_to_forward() -> QuerySet[AuditEntry]:
-    """Return the audit entries to forward now.
-
-    If an action is still running, its entry is held back briefly so that it can be sent with the outcome.
-    """
+    """Return the entries to forward now. A running action's entry waits briefly, to be sent with its outcome."""
     now = clock.now()
     return get_unforwarded_entries().filter(~Q(outcome="") | ~Q(at__range=(now - WAIT_FOR_OUTCOME, now)))
 

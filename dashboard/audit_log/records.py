@@ -72,10 +72,7 @@ def prefetch_entry_details(entries: QuerySet[AuditEntry], *, all_changes: bool =
 
 
 def build_audit_record(rights: Rights, entry: AuditEntry, *, all_changes: bool = False) -> AuditRecord:
-    """Serialize an audit entry, omitting the details that the user with `rights` may not see.
-
-    The entry must come from a queryset returned by `prefetch_entry_details`.
-    """
+    """Serialize an entry from `prefetch_entry_details`, omitting the details that the user may not see."""
     details, result = audit_queries.get_visible_details(rights, entry)
     changes = _list_object_changes(entry, details)
     label, target = get_action_label(entry.action), describe_target(entry, details, list_changed_fields(changes))
@@ -110,10 +107,7 @@ def list_changed_fields(changes: Sequence[ObjectChange]) -> list[str]:
 
 
 def iter_csv_chunks(rights: Rights, entries: QuerySet[AuditEntry]) -> Iterator[bytes]:
-    """Yield audit entries as chunks of CSV, newest first.
-
-    Each chunk is read with its own query, so that no transaction stays open during a download.
-    """
+    """Yield CSV chunks, newest first. Each has its own query, so that no transaction stays open during a download."""
     yield ("\ufeff" + format_csv_line(CSV_COLUMNS)).encode()
     remaining = entries = prefetch_entry_details(entries, all_changes=True).order_by("-id")
     while chunk := list(remaining[:_CSV_CHUNK]):

@@ -45,10 +45,7 @@ _INLINE_FIELDS = 3
 
 @dataclass(frozen=True, slots=True)
 class ObjectChangeRow:
-    """An object's changes, as shown in the audit log.
-
-    `fields` holds (name, old value, new value) tuples. Unset values are empty strings.
-    """
+    """An object's changes. `fields` holds (name, old value, new value) tuples, with "" for an unset value."""
 
     subject: str
     verb: str

@@ -12,10 +12,7 @@ from dashboard.accounts.rights import Rights
 
 
 def explain_broker_error(rights: Rights, broker: Broker, error: BrokerError) -> str:
-    """Return the message to show the user for a broker error.
-
-    If the user has access to only some vhosts, the message leaves out the broker's URLs.
-    """
+    """Return a broker error's message. It leaves out the broker's URLs if the user can see only some vhosts."""
     if rights.can_see_whole_broker(broker.pk) or isinstance(error, OutcomeUnknownError | MissingEndError):
         return f"{error.detail} {error.remedy}"
     if isinstance(error, RejectedError):

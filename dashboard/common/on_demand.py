@@ -29,10 +29,7 @@ _STALE_S = 60.0
 
 @dataclass(frozen=True, kw_only=True)
 class FetchResult:
-    """The result of one request for broker data. It is cached for `kept_s` seconds.
-
-    If the request failed, `problem` is the error message and `remedy` is the suggested fix.
-    """
+    """The result of one request, cached for `kept_s` seconds. A failure has a `problem` and a suggested `remedy`."""
 
     at_ms: int
     problem: str = ""
@@ -50,10 +47,7 @@ def compute_cache_ttl_seconds(objects: int, budget_percent: float) -> float:
 
 
 class OnDemandReader[R: FetchResult]:
-    """Fetches one type of data from each broker in a background thread, and caches it.
-
-    The `read` function does the fetching, and may raise BrokerError.
-    """
+    """Fetches one type of data from each broker in a background thread and caches it. `read` may raise BrokerError."""
 
     def __init__(self, reading_type: type[R], read: Callable[[Management, Broker], R]) -> None:
         self._reading_type, self._read = reading_type, read

@@ -30,10 +30,7 @@ class Scope:
     vhost: str = ""
 
     def contains(self, other: Scope) -> bool:
-        """Return whether this scope includes the broker and vhost of `other`.
-
-        A broker or vhost that is unset in either scope counts as a match.
-        """
+        """Return whether this scope includes `other`. A broker or vhost that is unset in either scope matches."""
         same_broker = other.broker_id is None or self.broker_id in {None, other.broker_id}
         return same_broker and (not other.vhost or self.vhost in {"", other.vhost})
 
@@ -55,10 +52,7 @@ def get_remembered_scope(request: HttpRequest) -> Scope | None:
 
 
 def restrict_scope_to_user_access(scope: Scope, rights: Rights, broker_ids: Collection[int]) -> Scope:
-    """Return a copy of the scope in which the broker or vhost is cleared if the user can't see it.
-
-    If the user can see only one broker, it is selected automatically.
-    """
+    """Clear the broker or vhost if the user can't see it. If the user can see only one broker, select it."""
     if scope.broker_id is not None and scope.broker_id not in broker_ids:
         scope = Scope()
     selected = [scope.broker_id] if scope.broker_id else list(broker_ids)
@@ -67,10 +61,7 @@ def restrict_scope_to_user_access(scope: Scope, rights: Rights, broker_ids: Coll
 
 
 def search_visible_vhosts(rights: Rights, broker_ids: Collection[int], search: str = "") -> tuple[list[str], bool]:
-    """Search the vhosts that a user can see by name.
-
-    Return the first few matching names, and a flag that is true if more vhosts match.
-    """
+    """Return the first few matching vhosts that the user can see, and whether more match."""
     tests = {broker_id: rights.build_vhost_predicate_for_role(broker_id) for broker_id in broker_ids}
     wanted = search.casefold()
     names = {name for broker_id, name in _list_vhosts() if broker_id in tests and tests[broker_id](name)}

@@ -9,10 +9,7 @@ from dashboard.core.forms.fields import Checkbox, Choice, Name, Text
 
 
 class FavoriteForm(Form):
-    """The form for adding or removing a favorite queue or exchange.
-
-    `name` is optional, because the default exchange's name is empty.
-    """
+    """Adds or removes a favorite queue or exchange. `name` is optional, because the default exchange's is empty."""
 
     kind = Choice(choices=[(kind.value, kind.label) for kind in (Pin.Kind.QUEUE, Pin.Kind.EXCHANGE)], required=True)
     vhost = Name(required=True, max_length=255)

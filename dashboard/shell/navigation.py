@@ -59,9 +59,7 @@ _FORMS = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A link in the sidebar, the tabs or the top bar. `count` is a number shown beside it, and `tone` sets that
-    number's color.
-    """
+    """A link in the sidebar, the tabs or the top bar. `count` is a number beside it, in the color of `tone`."""
 
     label: str
     url: str
@@ -152,10 +150,7 @@ class Navigation:
 
     @cached_property
     def links(self) -> list[Link]:
-        """The links in the sidebar.
-
-        The set of links depends only on the user's roles, so it is the same on every page.
-        """
+        """The links in the sidebar. Which ones there are depends only on the user's roles, not on the page."""
         links = []
         for section in menu.SECTIONS:
             if anywhere := self.list_allowed_pages(section, Scope()):
@@ -268,10 +263,7 @@ class Navigation:
 
     @cached_property
     def brokers(self) -> list[BrokerChoice]:
-        """The options of the broker selector, one for each broker that the user can see.
-
-        Switching to a broker keeps the current vhost selected if that broker has a vhost of the same name.
-        """
+        """The options of the broker selector. Switching keeps the selected vhost if the broker has one of that name."""
         vhost = self.scope.vhost
         having = find_brokers_with_vhost(vhost) if vhost and len(self._rows) > 1 else set(self._rows)
         return [
@@ -292,10 +284,7 @@ class Navigation:
 
     @property
     def broker_from_url(self) -> BrokerChoice | None:
-        """The broker that the current page is about, or None.
-
-        This is set only if the page's URL names a broker while the top bar shows "All brokers".
-        """
+        """The broker that the page's URL names while the top bar shows "All brokers", or else None."""
         broker_id = None if self.scope.broker_id else self._in_url.broker_id
         return next((choice for choice in self.brokers if choice.id == broker_id), None)
 
@@ -313,10 +302,7 @@ class Navigation:
         return self.build_scope_url(Scope(self.scope.broker_id))
 
     def find_vhosts(self, search: str = "") -> tuple[list[Link], bool]:
-        """Search the vhosts by name for the top bar's vhost selector.
-
-        Return links that switch to the first few matches, and a flag that is true if more vhosts match.
-        """
+        """Return the vhost selector's links to the first few matching vhosts, and whether more match."""
         names, more = search_visible_vhosts(self.rights, self._broker_ids, search)
         scope = self.scope
         return [

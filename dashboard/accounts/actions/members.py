@@ -75,10 +75,7 @@ def grant_role(
     permissions: Collection[Permission] = (),
     team: Team | None = None,
 ) -> Grant:
-    """Give a member a role on all brokers, on one broker, or on the vhosts that match a pattern.
-
-    This replaces any role that the member already has for the same broker and pattern.
-    """
+    """Give a member a role. It replaces any role that they have for the same broker and vhost pattern."""
     with _audit_grant_change(
         actor, "user.grant", member, broker, describe_role(role, broker, vhost_pattern, permissions, team)
     ):

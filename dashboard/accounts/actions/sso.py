@@ -11,11 +11,7 @@ from dashboard.accounts.sso.sync import sync_members_of_group
 
 
 def save_mapping(actor: Actor, mapping: GroupMapping) -> None:
-    """Save a mapping from a single sign-on group to a role or team. Raises RefusedError.
-
-    If the group is already mapped to the same team, or to a role on the same brokers and vhosts, that mapping is
-    replaced.
-    """
+    """Save a mapping, replacing the group's mapping for the same team, or brokers and vhosts. Raises RefusedError."""
     after = {"grants": mappings.describe_mapping(mapping)}
     with act(actor, "sso.mapping.save", needs=Role.ADMINISTRATOR, subject=mapping.group, intent=after) as done:
         replaced = mappings.save_mapping(mapping)

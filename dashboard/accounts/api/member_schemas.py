@@ -41,10 +41,7 @@ class GrantScope(StrictSchema):
     team_id: SentId | None = Field(None, description=TEAM)
 
     def parse_grant(self, role: str) -> tuple[Role, Broker | None, str, frozenset[Permission], Team | None]:
-        """Validate the grant and return its role, broker, vhost pattern, extra permissions and team.
-
-        Raises ProblemError (422).
-        """
+        """Validate the grant and return its parts. Raises ProblemError (422)."""
         if self.vhost_pattern and self.broker_id is None:
             raise ProblemError(422, errors={"vhost_pattern": "A vhost pattern requires `broker_id`."})
         if self.permissions and role == Role.VIEWER:
@@ -148,10 +145,7 @@ class CreatedServiceToken(Token):
 
 
 def find_broker(broker_id: int | None) -> Broker | None:
-    """Return the broker with this ID, or None if no ID is given.
-
-    Raises ProblemError (422) if the broker doesn't exist.
-    """
+    """Return the broker with this ID, or None if no ID is given. Raises ProblemError (422) if it doesn't exist."""
     broker = Broker.objects.filter(pk=broker_id).first() if broker_id else None
     if broker_id and broker is None:
         raise ProblemError(422, errors={"broker_id": "This broker doesn't exist."})

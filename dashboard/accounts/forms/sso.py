@@ -48,10 +48,7 @@ class TeamMappingForm(_GroupForm):
 
 
 class PreviewForm(Form):
-    """The form for previewing which roles and teams a user would get from single sign-on groups.
-
-    It accepts an existing user's name, a list of groups, or both.
-    """
+    """Previews the roles and teams that an existing member, a list of groups, or both would get."""
 
     member = Text(label="Member", required=False, max_length=150)
     groups = Text(label="Groups", required=False, rows=3, mono=True, help_text="Enter one group per line.")

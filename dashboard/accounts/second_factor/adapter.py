@@ -26,10 +26,7 @@ class SecondFactorAdapter(DefaultMFAAdapter):  # type: ignore[misc] # allauth ha
         return get_fernet().decrypt(encrypted_text.encode()).decode()
 
     def get_totp_label(self, user: User) -> str:
-        """Return the account name to show in the user's authenticator app.
-
-        The name includes the host, so that users can tell several Warren installations apart.
-        """
+        """Return the name in the authenticator app. It has the host, so that users can tell installations apart."""
         return f"{user.username}@{get_public_host(context.request)}"
 
     def get_public_key_credential_rp_entity(self) -> dict[str, str]:

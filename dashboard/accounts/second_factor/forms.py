@@ -98,10 +98,7 @@ class AddAppForm(ActivateTOTPForm):  # type: ignore[misc] # allauth has no types
     code = _build_code_field("Six-digit code from the app")
 
     def __init__(self, request: HttpRequest, user: User, data: QueryDict | None) -> None:
-        """Set up the form, and keep the app's TOTP secret encrypted in the session until setup is complete.
-
-        By default, allauth would store the secret there as plain text.
-        """
+        """Keep the TOTP secret encrypted in the session until setup is complete. allauth would store plain text."""
         encrypted = None if data is None else request.session.get(SECRET_SESSION_KEY)
         super().__init__(user=user, data=data)
         if encrypted:

@@ -14,10 +14,7 @@ def get_factors(user: User) -> QuerySet[Authenticator]:
 
 
 def is_second_factor_required(user: User) -> bool:
-    """Return whether a user is required to have a second factor.
-
-    This applies to local users whose role on any broker or vhost is at least the one in WARREN_REQUIRE_SECOND_FACTOR.
-    """
+    """Return whether the user is local, and has at least the role in WARREN_REQUIRE_SECOND_FACTOR anywhere."""
     lowest = settings.WARREN_REQUIRE_SECOND_FACTOR
     if not lowest or not user.is_local:
         return False

@@ -14,10 +14,7 @@ class SsoError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """An account that the identity provider or proxy has authenticated.
-
-    `username` doesn't identify the account. It is only used to name a newly created member.
-    """
+    """An account that the provider or proxy has authenticated. `username` is no ID, and only names a new member."""
 
     issuer: str
     subject: str

@@ -71,10 +71,7 @@ class SocialAccountAdapter(DefaultSocialAccountAdapter):  # type: ignore[misc] #
 
 
 def get_json(url: str, what: str, access_token: str = "") -> dict[str, Any]:
-    """Fetch a JSON object from the identity provider. Raises SsoError on failure.
-
-    `what` names the requested document for use in error messages.
-    """
+    """Fetch a JSON object from the identity provider. Raises SsoError. `what` names the document in errors."""
     headers = {"Accept": "application/json"} | ({"Authorization": f"Bearer {access_token}"} if access_token else {})
     with ProviderSession() as session:
         document = _parse_json_object(session.get(url, headers=headers))

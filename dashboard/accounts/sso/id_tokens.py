@@ -17,10 +17,7 @@ _ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "E
 
 
 def verify_id_token(token: str, jwks: Mapping[str, Any], issuer: str, client_id: str) -> dict[str, Any]:
-    """Verify an ID token's signature, issuer, audience and lifetime, and return its claims.
-
-    Raises SsoError if the token is invalid.
-    """
+    """Verify an ID token's signature, issuer, audience and lifetime, and return its claims. Raises SsoError."""
     try:
         claims = _decode_token(token, jwks, client_id)
     except (jwt.ExpiredSignatureError, jwt.ImmatureSignatureError) as error:

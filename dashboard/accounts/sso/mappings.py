@@ -28,10 +28,7 @@ class ResolvedGroups:
         return bool(self.roles)
 
     def find_groups_differing_only_in_case(self) -> list[tuple[str, str]]:
-        """Find the user's groups that would match a mapping if their names had different capitalization.
-
-        Return pairs of the user's group name and the name in the mapping.
-        """
+        """Return (user's group, mapped group) pairs whose names would match with different capitalization."""
         mapped = {name.casefold(): name for name in GroupMapping.objects.values_list("group", flat=True)}
         return [(name, mapped[name.casefold()]) for name in self.unmapped if name.casefold() in mapped]
 
@@ -62,10 +59,7 @@ def build_role_mapping(
     extra_permissions: Collection[Permission],
     team: Team | None = None,
 ) -> GroupMapping:
-    """Return an unsaved mapping from a group to a role.
-
-    `extra_permissions` lists an operator's permissions, and is ignored for other roles.
-    """
+    """Return an unsaved mapping from a group to a role. `extra_permissions` applies only to operators."""
     permissions = sorted(permission.value for permission in extra_permissions) if role == Role.OPERATOR else []
     return GroupMapping(
         group=group, role=role.value, broker=broker, vhost_pattern=vhost_pattern, permissions=permissions, team=team

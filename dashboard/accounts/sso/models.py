@@ -67,9 +67,6 @@ class GroupMapping(models.Model):
 
 
 class SyncedMembership(models.Model):
-    """Marks a team membership that was created from a single sign-on group.
-
-    Syncing groups removes only marked memberships, never ones that were added by hand.
-    """
+    """Marks a team membership that came from a group. Syncing never removes memberships that were added by hand."""
 
     membership = models.OneToOneField(Membership, on_delete=models.CASCADE, related_name="synced")

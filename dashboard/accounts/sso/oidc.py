@@ -49,10 +49,7 @@ class OidcClient:
 
     @property
     def scopes(self) -> list[str]:
-        """The OAuth scopes to request.
-
-        If none are configured, they are chosen from those that the provider supports.
-        """
+        """The OAuth scopes to request: the configured ones, or else a choice of those that the provider supports."""
         supported = self.discovery.get("scopes_supported") or ("profile", "email")
         useful = [scope for scope in ("profile", "email", "groups", "offline_access") if scope in supported]
         return list(self.config.scopes or ("openid", *useful))
@@ -88,10 +85,7 @@ class OidcClient:
         return self._fetch_profile(id_token["sub"], id_token, tokens)
 
     def refresh_tokens(self, refresh_token: str) -> dict[str, Any]:
-        """Exchange a refresh token for new tokens.
-
-        Raises RevokedError if the provider rejects the refresh token, and SsoError for any other failure.
-        """
+        """Get new tokens. Raises RevokedError if the provider rejects the refresh token, and otherwise SsoError."""
         return self._request_tokens("", "", None, {"grant_type": "refresh_token", "refresh_token": refresh_token})
 
     def fetch_refreshed_profile(self, subject: str, tokens: Mapping[str, Any], *, groups_in_userinfo: bool) -> Profile:
@@ -154,10 +148,7 @@ class OidcClient:
 
 
 def pop_sign_in_state(request: HttpRequest, config: OidcConfig) -> dict[str, Any]:
-    """Remove and return the OAuth state that was saved in the session when this sign-in started.
-
-    Raises SsoError if the state is unknown, has expired or was already used.
-    """
+    """Remove and return this sign-in's OAuth state. Raises SsoError if it is unknown, expired or already used."""
     provider = OpenIDConnectProvider(request, _build_social_app(config))
     try:
         state: dict[str, Any] = provider.unstash_redirect_state(request, request.GET.get("state", ""))

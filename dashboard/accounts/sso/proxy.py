@@ -25,11 +25,7 @@ _CONFIRM_INTERVAL = timedelta(minutes=1)
 
 
 def read_profile_from_headers(request: HttpRequest) -> Profile | None:
-    """Return the profile of the user named in the proxy's headers.
-
-    Return None if the headers name no user, or if the request didn't come from a trusted proxy. Raises SsoError if a
-    header is invalid.
-    """
+    """Return the user that a trusted proxy's headers name, or else None. Raises SsoError if a header is invalid."""
     config: ProxyConfig | None = settings.WARREN_SSO.proxy
     if config is None or not _is_trusted_proxy(config, request.META.get("REMOTE_ADDR", "")):
         return None
@@ -46,10 +42,7 @@ def read_profile_from_headers(request: HttpRequest) -> Profile | None:
 
 
 def _sign_in(request: HttpRequest) -> None:
-    """Sign in the user named in a trusted proxy's headers, if any.
-
-    A refused sign-in is recorded in the audit log instead of raising an error.
-    """
+    """Sign in the user that a trusted proxy's headers name, if any. A refusal is audited instead of raised."""
     profile = None
     try:
         profile = read_profile_from_headers(request)

@@ -20,10 +20,7 @@ ACTOR = Actor(NOBODY, ActionSource.SSO, "Single sign-on")
 
 
 def sync_member_access(identity_id: int) -> None:
-    """Update a member's roles, teams and access expiry to match the groups stored in their `Identity`.
-
-    Any change in roles or teams, and any gain or loss of access, is recorded in the audit log.
-    """
+    """Update a member's roles, teams and access expiry from the groups in their `Identity`, and audit any change."""
     identity = Identity.objects.select_related("user").filter(pk=identity_id).first()
     if identity is None:
         return

@@ -11,10 +11,7 @@ from dashboard.accounts.rights import increment_epoch
 
 
 def recheck_members() -> None:
-    """Refresh members' groups from the identity provider.
-
-    Also close the live-update connections of members whose access has just expired.
-    """
+    """Refresh members' groups from the provider, and close the WebSockets of those whose access has just expired."""
     now = clock.now()
     if User.objects.filter(access_expires_at__range=(now - timedelta(minutes=5), now)).exists():
         increment_epoch()

@@ -100,10 +100,7 @@ def user_page(request: HttpRequest, pk: int) -> HttpResponse:
 @require_global_admin
 @_any_method
 def grant_user_role(request: HttpRequest, pk: int) -> HttpResponse:
-    """Grant a role to a member, replacing any role that they have for the same broker and vhost pattern.
-
-    If the user clicked Preview, save nothing and show the vhosts that the role would cover.
-    """
+    """Grant a role to a member. After a click on Preview, save nothing and show the vhosts that it would cover."""
     person = _get_member_or_404(pk)
     if request.method != "POST":
         return redirect("pages:user", pk)

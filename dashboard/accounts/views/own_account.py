@@ -36,10 +36,7 @@ class SignInView(LoginView):
     redirect_authenticated_user = True
 
     def form_valid(self, form: Any) -> HttpResponse:
-        """Hand the sign-in over to django-allauth, which may ask for a second factor.
-
-        The user is signed in only after all of allauth's login stages are complete.
-        """
+        """Hand over to django-allauth, which signs the user in only after all its stages, such as a second factor."""
         user = form.get_user()
         login = Login(user=user, redirect_url=self.get_success_url())
         response: HttpResponse = perform_password_login(self.request, {"username": user.username}, login)
@@ -89,10 +86,7 @@ def redirect_to_external_site(request: HttpRequest, url: str) -> HttpResponse:
 @sensitive_post_parameters()
 @require_http_methods(["GET", "POST"])
 def accept_invitation(request: HttpRequest, secret: str) -> HttpResponse:
-    """Let an invited member choose a password, and sign them in.
-
-    Only a POST uses up the invitation, so a link preview can't invalidate it.
-    """
+    """Let an invited member choose a password and sign in. Only a POST uses up the link, so a link preview can't."""
     pending = invitations.find_invitation(secret)
     if pending is None:
         return render(request, "accounts/invitation.html", {"form": None}, status=410)

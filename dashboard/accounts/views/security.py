@@ -68,10 +68,7 @@ def reset_second_factor(request: HttpRequest, pk: int) -> HttpResponse:
 
 @require_safe
 def session_keepalive_view(_request: HttpRequest) -> HttpResponse:
-    """Return 204 to the ping that the browser sends while the user is active.
-
-    The view has nothing to do, because middleware records the activity.
-    """
+    """Respond to the ping that the browser sends while the user is active. Middleware records the activity."""
     return HttpResponse(status=204)
 
 

@@ -65,10 +65,7 @@ def build_visible_audit_entries(rights: Rights, entries: Sequence[AuditEntry]) -
 
 
 def _can_offer_undo(rights: Rights, entry: AuditEntry) -> bool:
-    """Return whether to show an Undo button for an audit entry.
-
-    This is only a rough permission check. The full check happens when the user runs the undo.
-    """
+    """Return whether to show an Undo button. This is a rough check, and running the undo does the full one."""
     if entry.broker_id is None:
         return False
     if operation := OPERATIONS.get(entry.action):

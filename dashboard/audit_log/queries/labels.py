@@ -166,10 +166,7 @@ _LABELS: Final = {
 
 
 def get_action_label(action: str) -> str:
-    """Return an action's display name, such as "Delete queue" for `queue.delete`.
-
-    If no display name is defined for the action, one is generated from `action`.
-    """
+    """Return an action's display name, such as "Delete queue". Without a defined name, one is generated."""
     if action in _LABELS:
         return _LABELS[action]
     noun, _, verb = action.rpartition(".")

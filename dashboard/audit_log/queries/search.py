@@ -71,10 +71,7 @@ class Filter:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """A page of audit entries, newest first.
-
-    `older` and `newer` are the cursors of the adjacent pages, or None if there is no such page.
-    """
+    """A page of audit entries, newest first. `older` and `newer` are the cursors of the adjacent pages, if any."""
 
     entries: Sequence[AuditEntry]
     total: int
@@ -118,10 +115,7 @@ def get_visible_entries(rights: Rights) -> QuerySet[AuditEntry]:
 
 
 def annotate_with_job_undo_and_replay(entries: QuerySet[AuditEntry]) -> QuerySet[AuditEntry]:
-    """Annotate audit entries with `has_live_job`, `has_undo` and `replay_id`.
-
-    `replay_id` identifies the message replay that the action started, if any.
-    """
+    """Add `has_live_job`, `has_undo` and `replay_id`, the ID of the replay that the action started, if any."""
     return entries.annotate(has_live_job=_HAS_LIVE_JOB, has_undo=_HAS_UNDO, replay_id=_REPLAY)
 
 

@@ -5,10 +5,7 @@ from django.db import models
 
 
 class Confirmation(models.Model):
-    """A pending confirmation of a destructive action.
-
-    The row is deleted when the user confirms, so that its token can't be used twice.
-    """
+    """A pending confirmation of a destructive action. Confirming deletes the row, so its token works only once."""
 
     token_digest = models.CharField(max_length=64, unique=True)
     # Null on the command line.

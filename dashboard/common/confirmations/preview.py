@@ -202,10 +202,7 @@ class Preview:
 
     @property
     def largest_losses(self) -> list[Loss]:
-        """The affected queues to list on the confirmation page.
-
-        Queues with an unknown message count come first, followed by those with the most messages.
-        """
+        """The queues to list on the confirmation page: those with an unknown count first, and then the largest."""
         return sort_by_message_count(self.losses)[:_LISTED]
 
     @property

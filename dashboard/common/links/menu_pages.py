@@ -13,9 +13,7 @@ from dashboard.common.scope import Scope
 
 @lru_cache(maxsize=4096)
 def _reverse_url_with_cache(url_name: str, *args: int | str) -> str:
-    """Return a cached result of Django's `reverse`, which is too slow to call for dozens of menu links on
-    every page.
-    """
+    """Django's `reverse` is too slow to call for dozens of menu links on every page."""
     return reverse(f"pages:{url_name}", args=args)
 
 

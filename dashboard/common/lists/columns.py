@@ -86,10 +86,7 @@ class Column[R, L]:
 
 @dataclass(frozen=True, slots=True)
 class ColumnHeader:
-    """A column header.
-
-    `sort` is the sort order that a click on the header selects, or "" if the column isn't sortable.
-    """
+    """A column header. `sort` is the sort order that a click selects, or "" if the column isn't sortable."""
 
     column: Column[Any, Any]
     sort: str

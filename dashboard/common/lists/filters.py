@@ -70,10 +70,7 @@ def build_quick_filter_links(query: ListQuery, base: str) -> tuple[QuickFilterLi
 
 
 def build_dropdown(query: ListQuery, name: str, words: Mapping[str, str]) -> DropdownFilter:
-    """Build the dropdown for a filter. `words` maps option values to labels.
-
-    If the currently selected value is missing from `words`, it is added as the first option.
-    """
+    """Build a filter's dropdown. `words` maps values to labels. A selected value that it lacks is added first."""
     chosen = getattr(query, name)
     missing = {chosen: chosen} if chosen and chosen not in words else {}
     options = tuple(Option(value, word, value == chosen) for value, word in {**missing, **words}.items())

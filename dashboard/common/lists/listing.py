@@ -102,18 +102,12 @@ class Row:
 
     @property
     def needs_tooltip(self) -> bool:
-        """Whether the link needs a tooltip with the full name.
-
-        It does if the name is long enough to be truncated, or if the link text differs from the name.
-        """
+        """Whether the link needs a tooltip with the full name, because its text may be truncated or differs."""
         return len(self.name) > LONG_NAME or self.display_name != self.name
 
     @property
     def static_content(self) -> object:
-        """The part of the row that can only be updated by fetching the page again.
-
-        The browser does so whenever this value changes.
-        """
+        """The part of the row that live updates can't change. If it changes, the browser fetches the page again."""
         return self.edge
 
 
@@ -201,10 +195,7 @@ class Listing[Q: ListQuery, R: Sized, L: RowData](ABC):
         return ""
 
     def add_sparklines(self, rows: R, lines: Sequence[L], *, live: bool) -> Sequence[L]:
-        """Add sparkline data to the rows.
-
-        `live` is true during a live update, which can afford slower queries than the initial page load.
-        """
+        """Add sparkline data to the rows. A `live` update can afford slower queries than the initial page load."""
         return lines
 
     def list_empty_columns(self, rows: R) -> Collection[str]:
@@ -249,10 +240,7 @@ class Listing[Q: ListQuery, R: Sized, L: RowData](ABC):
         return f"{formats.format_count(number)} {self.thing if number == 1 else self.things}"
 
     def parse_query(self, data: Mapping[str, Any]) -> Q:
-        """Parse the list's filters, sort order and page from URL or live subscription parameters.
-
-        Pass URL parameters as `dict(QueryDict.lists())`.
-        """
+        """Parse a query from URL parameters (`dict(QueryDict.lists())`) or live subscription parameters."""
         return parse_list_query(self.query, data, self.optional_column_keys, self.sortable_column_keys)
 
     def describe_ignored_params(self, data: Mapping[str, list[str]]) -> tuple[str, ...]:

@@ -236,10 +236,7 @@ class ListPage[Q: ListQuery]:
 
 
 def find_inaccessible_vhosts(facts: VisibleBrokerState, only: str = "") -> InaccessibleVhosts | None:
-    """Return the vhosts of a broker that Warren can't access, or None if there are none.
-
-    If `only` names a vhost, only that vhost is checked.
-    """
+    """Return the vhosts of a broker that Warren can't access, if any. `only` limits the check to one vhost."""
     shut = [vhost for vhost in facts.vhosts if vhost.readable is False and only in {"", vhost.name}]
     vhosts = [vhost.name for vhost in shut]
     if not vhosts:

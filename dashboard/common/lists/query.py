@@ -129,10 +129,7 @@ class ListQuery:
         return pairs
 
     def build_query_string(self, **changes: Any) -> str:
-        """Return the URL query string for this query, with any keyword arguments overriding its fields.
-
-        The string starts with `?`. Fields that have their default value are omitted.
-        """
+        """Return the query string, starting with `?` and without default values. Keyword arguments override fields."""
         encoded = urlencode((self.copy_with_changes(**changes) if changes else self).to_url_params())
         return f"?{encoded}" if encoded else ""
 

@@ -41,10 +41,7 @@ def build_unroutable_rate_cell(value: float, why: str, *, is_problem: bool) -> C
 
 
 def build_usage_cell(value: float | None, why: str, *, tone: str = "") -> Cell:
-    """Format how much of a limit is used, as a bar with a percentage.
-
-    `tone` sets the bar's color, and is "warning", "critical" or empty.
-    """
+    """Format how much of a limit is used, as a bar with a percentage. `tone` is "warning", "critical" or empty."""
     if value is None:
         return Cell(text=formats.UNKNOWN, unknown=why)
     return Cell(text=formats.format_percent(value), share=min(1.0, value), state=tone)

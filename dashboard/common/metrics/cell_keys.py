@@ -30,10 +30,7 @@ def build_exchange_key(broker_id: int, slot: int) -> str:
 
 @cache_per_object
 def obfuscate_object_id(kind: str, broker_id: int, slot: int) -> int:
-    """Map an object's sequential ID to a unique, unguessable 32-bit number.
-
-    The mapping is a Feistel cipher that uses `SECRET_KEY`.
-    """
+    """Map a sequential ID to a unique, unguessable 32-bit number, with a Feistel cipher that uses `SECRET_KEY`."""
     left, right = slot >> 16, slot & 0xFFFF
     for number in range(_ROUNDS):
         left, right = right, left ^ _compute_keyed_hash(f"{kind} {broker_id} {number} {right}")

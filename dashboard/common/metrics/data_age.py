@@ -38,10 +38,7 @@ _FAILURES: dict[str, str] = {
 
 @dataclass(frozen=True, slots=True)
 class StaleBroker:
-    """A broker whose data is out of date, with the cause and the suggested fix.
-
-    `at_ms` is the time of its latest data, or None if it has none.
-    """
+    """A broker with stale data, the cause and the suggested fix. `at_ms` is the time of its latest data, if any."""
 
     id: int
     at_ms: int | None
@@ -157,10 +154,7 @@ def build_stale_data_warning(
 
 
 def _get_last_read_times(row: Broker) -> dict[str, int]:
-    """Return when a broker's rates and consumer counts were last polled.
-
-    Each time is included only if those metrics are polled infrequently.
-    """
+    """Return when a broker's rates and consumer counts were last polled, each only if it is polled infrequently."""
     last = last_readings.decode_last_fetches(row.poll_state.pace)
     lists = last.get_last_fetch(Tier.LISTS)
     read = {

@@ -23,8 +23,5 @@ def get_metric_last_read_time_ms(snapshot: LatestSnapshot | None, kind: Kind, na
 
 
 def add_read_time_to_tooltip(cell: Cell, at_ms: int | None) -> Cell:
-    """Return the cell with a tooltip that shows when its value was read from the broker.
-
-    The cell is returned unchanged if its value is unknown or `at_ms` is None.
-    """
+    """Add the time at which a cell's value was read to its tooltip, unless the value or the time is unknown."""
     return cell if at_ms is None or cell.unknown else msgspec.structs.replace(cell, read_ms=at_ms)

@@ -17,10 +17,7 @@ register = template.Library()
 
 @register.simple_tag
 def live(cells: Mapping[str, Cell] | None, key: str) -> SafeString:
-    """Render the value `cells[key]` in an element that receives live updates.
-
-    If the key is missing, the value is shown as unknown.
-    """
+    """Render `cells[key]` in an element that receives live updates. A missing key is shown as unknown."""
     return SafeString(render_cell(str(key), cells.get(str(key)) if cells else None))
 
 

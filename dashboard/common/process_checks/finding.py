@@ -5,10 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result of one diagnostic check.
-
-    `subject` names what was checked. If the check found a problem, `remedy` explains how to fix it.
-    """
+    """The result of checking `subject`. If the check found a problem, `remedy` explains how to fix it."""
 
     subject: str
     detail: str

@@ -54,10 +54,7 @@ class TextColumn:
         return np.where(self.codes < 0, np.nan, self.codes.astype(np.float64))
 
     def build_mask_of_matching_rows(self, test: Callable[[str], bool]) -> Flags:
-        """Return a mask of the rows whose text passes `test`.
-
-        Each distinct value is tested once. Unknown values never match.
-        """
+        """Return a mask of the rows that pass `test`. Each value is tested once, and unknown values never match."""
         passed = np.array([*(test(value) for value in self.values), False], dtype=np.bool_)
         return passed.take(self.codes) if passed.any() else np.zeros(len(self.codes), np.bool_)
 
@@ -150,10 +147,7 @@ def _decode_queue_attributes(raw: bytes) -> QueueAttributes:
 def build_queue_attribute_columns(
     objects: list[KnownObject], before: QueueAttributeColumns | None = None
 ) -> QueueAttributeColumns:
-    """Build one array per queue attribute from the queues' definitions.
-
-    To save time, pass the previous result as `before`. Its name and vhost columns are reused if they have not changed.
-    """
+    """Build one array per attribute. To save time, unchanged names and vhosts are reused from `before`."""
     if before is not None and _has_same_queue_names(before.objects, objects):
         names = {key: before.texts[key] for key in ("name", "vhost", "helper")}
     else:
@@ -183,10 +177,7 @@ _traits: BrokerCache[QueueAttributeColumns] = BrokerCache()
 
 
 def get_queue_attribute_columns(broker_id: int, table: LatestMetrics) -> QueueAttributeColumns:
-    """Return the text and boolean columns for a broker's queues.
-
-    The result is cached until a queue's definition changes.
-    """
+    """Return the text and boolean columns for a broker's queues, cached until a queue's definition changes."""
     cached = _traits.get(broker_id)
     if cached is None or cached.objects != table.objects:
         cached = _traits[broker_id] = build_queue_attribute_columns(table.objects, cached)
@@ -307,10 +298,7 @@ class QueueRows:
         )
 
     def get_or_compute_numeric_column(self, name: str, make: Callable[[QueueRows], Floats]) -> Floats:
-        """Return the column cached under `name`, calling `make` to compute it on first use.
-
-        Metrics share the same cache, so `name` must not be the name of a metric.
-        """
+        """Return a column, calling `make` on first use. Metrics share the cache, so `name` must not be a metric's."""
         if name not in self._figures:
             self._figures[name] = make(self)
         return self._figures[name]

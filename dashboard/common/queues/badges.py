@@ -53,10 +53,7 @@ class ConsumerPresence(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class BadgeInputs:
-    """The backlog, consumer and alert data that is used to choose a queue's badges.
-
-    `alert` is the severity of the worst firing alert as a number, or 0 if no alert is firing.
-    """
+    """The data that decides a queue's badges. `alert` is the worst firing alert's severity as a number, or 0."""
 
     is_behind: bool = False
     growth: float = math.nan
@@ -237,10 +234,7 @@ def get_alert_weights(rows: QueueRows) -> Floats:
 
 
 def load_worst_alert_severities(broker_ids: list[int]) -> dict[int, dict[int, int]]:
-    """Return the severity of each queue's worst firing alert, keyed by broker ID and queue ID.
-
-    Silenced and suppressed alerts are included.
-    """
+    """Return each queue's worst firing severity by broker and queue ID, including silenced and suppressed alerts."""
     phases = (AlertPhase.FIRING, AlertPhase.RECOVERING)
     alerts = Alert.objects.filter(broker_id__in=broker_ids, kind=Kind.QUEUE.value, state__in=phases)
     worst: dict[int, dict[int, int]] = {}

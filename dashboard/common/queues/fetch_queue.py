@@ -18,10 +18,7 @@ from brokers.registry.read_cache import ReadCache
 
 @dataclass(frozen=True, slots=True)
 class FetchedQueue:
-    """The result of fetching a queue from the broker.
-
-    `queue` is None if the queue doesn't exist or the request failed. `is_absent` is true only in the first case.
-    """
+    """`queue` is None if the queue doesn't exist or the request failed. `is_absent` is true only in the first case."""
 
     queue: Queue | None = None
     is_absent: bool = False

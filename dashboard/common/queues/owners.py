@@ -31,10 +31,7 @@ def _build_owner_column(rows: QueueRows) -> TextColumn:
 
 
 def _find_queue_owners(owners: Owners, part: BrokerQueues) -> Codes:
-    """Return each queue's owner as an index into `owners.teams`, or -1 if the queue has no owner.
-
-    The result is cached until a queue or a team changes.
-    """
+    """Return each queue's owner as an index into `owners.teams`, or -1. Cached until a queue or a team changes."""
     version, cached = (owners.version, part.broker), _cache.get(part.broker_id)
     if cached is None or cached[0] is not part.traits or cached[1] != version:
         broker = Broker(pk=part.broker_id, name=part.broker)

@@ -129,10 +129,7 @@ def build_queue_row_data(rows: QueueRows, chosen: Indices) -> list[QueueRowData]
 def add_sparkline_values(
     rows: QueueRows, lines: Sequence[QueueRowData], read: Callable[[BrokerQueues, NDArray[np.uint32], Indices], Floats]
 ) -> Sequence[QueueRowData]:
-    """Set the sparkline values of the rows, and return the rows.
-
-    The `read` callback loads the values. It is called once per broker.
-    """
+    """Set the rows' sparkline values, and return the rows. `read` loads the values, and is called once per broker."""
     places = np.array([line.row for line in lines], dtype=np.intp)
     for number in np.unique(rows.part[places]).tolist():
         part = rows.parts[number]

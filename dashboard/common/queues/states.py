@@ -246,10 +246,7 @@ def _determine_state(**inputs: float) -> State:
 
 
 def explain_consumer_state(named: float, signs: ConsumerStateMetrics, detail: QueueDetail, full: str) -> str:
-    """Explain the state of a queue's consumers by quoting the relevant metrics.
-
-    `full` is an extra sentence to include if the queue is full, and is empty otherwise.
-    """
+    """Explain the state of a queue's consumers with its metrics. `full` is an extra sentence for a full queue."""
     if full and named == ConsumerState.STOPPED:
         # A full queue is not growing, whatever its publish rate.
         return f"{full} No consumers."
@@ -286,10 +283,7 @@ def _get_consumer_states(rows: QueueRows) -> Floats:
 
 
 def _flag_queues_without_traffic(rows: QueueRows) -> Flags:
-    """Return a mask of the idle queues, meaning those whose known message rates are all zero.
-
-    A queue with no known rates doesn't count as idle.
-    """
+    """Return a mask of the queues that have at least one known message rate, and whose known rates are all zero."""
     has_rate = np.zeros(len(rows), dtype=np.bool_)
     moves = np.zeros(len(rows), dtype=np.bool_)
     for name in _FLOWS:

@@ -127,10 +127,7 @@ def build_api() -> NinjaAPI:
 
 @csrf_exempt
 def handle_unknown_endpoint(request: HttpRequest) -> HttpResponse:
-    """Respond with 404 to an unknown API URL.
-
-    Unauthenticated clients get 401 instead, so that they can't find out which URLs exist.
-    """
+    """Respond with 404, or with 401 to unauthenticated clients, so that they can't find out which URLs exist."""
     try:
         user = Person()(request)
     except ProblemError as error:

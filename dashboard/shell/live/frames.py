@@ -42,10 +42,7 @@ def build_full_state_frame(sub: str, seq: int, view: View, now_ms: int) -> Frame
 
 
 def build_incremental_frame(sub: str, seq: int, before: View, after: View, now_ms: int) -> Frame | None:
-    """Return a WebSocket frame with the page data that changed between `before` and `after`.
-
-    If values were removed, the frame's `gone` field lists their keys. Return None if nothing changed.
-    """
+    """Return a frame with the changes between two views, or None if there are none. `gone` lists removed keys."""
     if before is after:
         return None
     frame: Frame = {}
@@ -82,10 +79,7 @@ def render_frame_values_as_html(frame: Frame, zone: dt.tzinfo) -> Frame:
 
 
 def build_full_or_incremental_frame(sub: str, seq: int, before: View | None, after: View, now_ms: int) -> Frame | None:
-    """Return a WebSocket frame with the changes since `before`, or None if nothing changed.
-
-    If `before` is None, the frame contains all the data.
-    """
+    """Return a frame with the changes since `before`, or None if there are none. Without `before`, it has all data."""
     return (
         build_full_state_frame(sub, seq, after, now_ms)
         if before is None
@@ -141,10 +135,7 @@ def build_keepalive_frame(sub: str, seq: int, now_ms: int) -> Frame:
 
 
 def build_error_frame(sub: str | None, detail: str) -> Frame:
-    """Return a WebSocket frame with an error message.
-
-    If `sub` names a subscription, the frame also ends that subscription.
-    """
+    """Return a WebSocket frame with an error message. If `sub` names a subscription, the frame also ends it."""
     return {"op": "refused", "sub": sub, "sentence": detail} if sub else {"op": "refused", "sentence": detail}
 
 
@@ -168,10 +159,7 @@ def _diff_charts(before: dict[str, ChartPoints], after: dict[str, ChartPoints]) 
 
 
 def _diff_chart_points(before: ChartPoints, after: ChartPoints) -> ChartFrame | None:
-    """Return the update that turns the chart `before` into the chart `after`, or None if they are the same.
-
-    If possible, the update omits the leading points that are unchanged.
-    """
+    """Return the update from `before` to `after`, if they differ. If possible, it omits unchanged leading points."""
     old, new = before.times_ms, after.times_ms
     if before.columns.keys() != after.columns.keys():
         return _build_full_chart_frame(after)

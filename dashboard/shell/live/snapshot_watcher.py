@@ -47,10 +47,7 @@ _LARGE = (
 
 @dataclass(frozen=True, slots=True)
 class DatabaseState:
-    """The latest IDs and versions in the database at one point in time.
-
-    Comparing two instances shows which brokers changed in between.
-    """
+    """The latest IDs and versions in the database. Comparing two instances shows which brokers changed."""
 
     snapshots: Mapping[int, int] = field(default_factory=dict)  # broker → highest snapshot id seen
     progress: PollProgress = field(default_factory=PollProgress)
@@ -66,10 +63,7 @@ class DatabaseState:
 
 
 def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
-    """Read the IDs and versions that reveal whether anything in the database has changed.
-
-    The number of queries doesn't depend on the number of brokers.
-    """
+    """Read the IDs and versions that reveal changes. The number of queries is the same for any number of brokers."""
     progress = change_queries.fetch_poll_progress()
     since = before.progress.highest_snapshot_id or progress.highest_snapshot_id
     snapshots = dict(before.snapshots)

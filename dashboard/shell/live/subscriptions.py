@@ -19,10 +19,7 @@ _Builder = Callable[[str, int, View | None, View, int], Frame | None]
 
 @dataclass(slots=True)
 class Subscription:
-    """A browser's subscription to live updates.
-
-    `sent` is the data that the browser last received, or None before the first update.
-    """
+    """A browser's subscription. `sent` is the data that the browser last received, or None before the first update."""
 
     sub: str
     topic: str
@@ -138,11 +135,7 @@ class Subscriptions:
         )
 
     def can_send_update(self, subscription: Subscription, begun_in: int) -> bool:
-        """Return whether an update that has just been computed should still be sent.
-
-        Return False if the browser tab is hidden, or if the subscription was replaced or restarted during the
-        computation.
-        """
+        """Return False if the tab is hidden, or the subscription was replaced or restarted while it was computed."""
         return (
             not self.hidden and self._by_name.get(subscription.sub) is subscription and subscription.round == begun_in
         )

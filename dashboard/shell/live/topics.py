@@ -67,10 +67,7 @@ def _require_broker_id(params: Params) -> int:
 
 
 def _get_subscribed_broker_ids(params: Params) -> frozenset[int] | None:
-    """Return the IDs of the brokers that a subscription watches.
-
-    This is just the broker given in `params`. If no broker is given, return None, which means all brokers.
-    """
+    """Return the broker in `params` as the only one to watch, or None to watch all brokers."""
     broker_id = _parse_optional_broker_id(params)
     return None if broker_id is None else frozenset({broker_id})
 
@@ -137,10 +134,7 @@ def _build_problem_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms
 
 
 def _build_broker_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for a broker's page.
-
-    `params` holds the broker ID, the charts' time range and the sort order of the exchange table.
-    """
+    """Return the live data for a broker's page. `exchanges` is the sort order of the exchange table."""
     page = build_broker_page(rights, _require_broker_id(params), zone, now_ms, _get_text_param(params, "exchanges"))
     if page is None:
         raise build_broker_not_found_error()
@@ -157,10 +151,7 @@ def _require_queue(rights: Rights, params: Params, now_ms: int) -> VisibleQueue:
 
 
 def _build_queue_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for the queue identified by the `broker`, `vhost` and `name` parameters.
-
-    The data includes the points for the queue's charts, as selected by the `range` and optional `chart` parameters.
-    """
+    """Return the live data for a queue's page, with the chart points that `range` and an optional `chart` select."""
     span, chart = _get_text_param(params, "range"), _get_text_param(params, "chart")
     queue = _require_queue(rights, params, now_ms)
     target = TimelineTarget(queue.facts.id, queue.vhost, "queue", queue.name)
@@ -197,10 +188,7 @@ def _build_stale_data_warning_view(rights: Rights, params: Params, _zone: dt.tzi
 
 
 def _build_charts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for the Charts page, leaving out series that the user may not see.
-
-    `params["address"]` is the page's query string, which selects the charts.
-    """
+    """Return the live data for the Charts page, whose query string is in `address`. Hidden series are left out."""
     return build_live_update_for_chart(build_chart_page(rights, _parse_chart_params(params, zone), zone, now_ms))
 
 
@@ -228,11 +216,7 @@ def _is_personal_dashboard(params: Params) -> bool:
 
 
 def _build_list_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for a list page, such as the queue list.
-
-    `params["list"]` names the list, and the optional `params["broker"]` limits it to one broker. The other entries are
-    the page's URL parameters.
-    """
+    """Return the live data for the list named in `list`. `broker` is optional, and the rest are URL parameters."""
     listing = LISTS.get(_get_text_param(params, "list"))
     if listing is None:
         raise SubscriptionRefused("List not found. Reload the page.")

@@ -52,10 +52,7 @@ class ViewCache:
     async def get_view(
         self, topic: str, params: Mapping[str, Any], rights: Rights, zone: dt.tzinfo, *, only_numbers: bool = False
     ) -> View:
-        """Return the live data for a topic, reusing a recent result if there is one.
-
-        Raises SubscriptionRefused or DatabaseError.
-        """
+        """Return a topic's live data, reusing a recent result. Raises SubscriptionRefused or DatabaseError."""
         now_ms = clock.now_ms()
         generation = get_snapshot_watcher().generation
         if generation != self._generation:

@@ -162,10 +162,7 @@ OBJECT_ACTIONS = (
 
 
 def split_search_into_actions_and_name(search: str) -> tuple[list[ObjectAction], str]:
-    """Split a search such as "purge orders" into the actions that match its verb, and the object name.
-
-    The verb can be the first or the last word.
-    """
+    """Split a search such as "purge orders" or "orders purge" into the actions for its verb, and the object name."""
     words = search.split()
     for index in (0, -1) if words else ():
         word = words[index].casefold()

@@ -100,10 +100,7 @@ def _iter_nodes(_rights: Rights, brokers: list[VisibleBrokerState]) -> Iterator[
 
 
 def _iter_clients(rights: Rights, brokers: list[VisibleBrokerState]) -> Iterator[SearchItem]:
-    """Yield a search item for each connected client.
-
-    This uses the cached connection list. If the list is stale, it is refreshed in the background.
-    """
+    """Yield the clients in the cached connection list. If the list is stale, it is refreshed in the background."""
     reachable = {broker.id: broker for broker in brokers if broker.has_fresh_data}
     for broker_id, reading in CONNECTED.get_cached_results(reachable).items():
         sees = cache(rights.build_vhost_predicate_for_role(broker_id))

@@ -44,10 +44,7 @@ class SearchHit(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SearchHitGroup:
-    """The best search results in one category.
-
-    `total` counts all of the category's matches. `more_url` links to the full list, if there is one.
-    """
+    """The best results in one category. `total` counts all its matches, and `more_url` links to them, if possible."""
 
     title: str
     hits: list[SearchHit]
@@ -68,10 +65,7 @@ class SearchResults:
 
     @property
     def url_of_exactly_matching_queue(self) -> str:
-        """The URL of the queue whose name matches the search exactly.
-
-        This is "" if there is no such queue, or if more than one object matches exactly.
-        """
+        """The URL of the only object that matches the search exactly if it is a queue, or else ""."""
         exact = [hit for group in self.groups for hit in group.hits if hit.nearness is MatchQuality.EXACT]
         return exact[0].url if len(exact) == 1 and exact[0].category is QUEUES else ""
 

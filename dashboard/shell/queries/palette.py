@@ -54,10 +54,7 @@ class Palette:
         self._favorites = {(pin.kind, pin.broker_id, pin.vhost, pin.name) for pin in self._pins}
 
     def search(self, text: str) -> list[Group]:
-        """Return the search results in groups, with the best match first. Empty groups are omitted.
-
-        If `text` starts with `>`, only actions are searched.
-        """
+        """Return the non-empty groups of results, best match first. If `text` starts with `>`, search only actions."""
         text = sanitize_search_text(text)
         if text.startswith(ACTIONS_ONLY):
             text = text.removeprefix(ACTIONS_ONLY).strip()

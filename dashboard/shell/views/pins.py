@@ -21,10 +21,7 @@ from dashboard.shell.forms import FavoriteForm, SavedViewForm
 
 @require_POST
 def set_favorite(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Add or remove a favorite.
-
-    The request says which of the two to do rather than toggling, so sending it twice is harmless.
-    """
+    """Add or remove a favorite. The request says which instead of toggling, so sending it twice is harmless."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     form = FavoriteForm(request.POST)

@@ -34,10 +34,7 @@ _KEYWORDS = {
 
 @require_safe
 def search_page(request: HttpRequest) -> HttpResponse:
-    """List the objects that match the search text.
-
-    If the text is exactly a queue's name, redirect to that queue, unless the URL has the `all` parameter.
-    """
+    """List the matching objects. Without the `all` parameter, a queue's exact name redirects to that queue."""
     results = search_objects(get_request_rights(request), request.GET.get("q", ""), clock.now_ms(), _PER_CATEGORY)
     if "all" not in request.GET and results.url_of_exactly_matching_queue:
         return redirect(results.url_of_exactly_matching_queue)
