@@ -6,8 +6,8 @@ Allowance, which holds the counts that the user agreed to:
 
     preview = Preview(kind, (broker,), request={}, title="Remove shop", losses=count(broker))
     allowance = require_confirmation(actor, preview, consent)
-    with act(actor, "broker.remove", ..., intent=allowance.to_audit_intent()):
-        allowance.check(count(broker))  # if time has passed, such as in a job
+    with act(actor, "broker.remove", ..., intent=allowance.to_audit_log_details()):
+        allowance.check_losses_within_limits(count(broker))  # if time has passed, such as in a job
         ...
 
 Every interface has the same rule: messages that the request doesn't name (`Loss.is_side_effect`) need consent.

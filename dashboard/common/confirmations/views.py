@@ -1,7 +1,7 @@
 """The confirmation dialog for actions that can destroy messages.
 
-To use it, a view passes `parse_consent(request)` to the action. If the action raises ConfirmationRequiredError, the
-view responds with `render_confirmation_page`.
+To use it, a view passes `parse_posted_confirmation(request)` to the action. If the action raises
+ConfirmationRequiredError, the view responds with `render_confirmation_page`.
 
 To embed the confirmation in an existing form instead, call `create_confirmation_prompt` and include the template
 `common/confirmations/fields.html`.
