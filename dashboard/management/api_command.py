@@ -7,7 +7,7 @@ from importlib import import_module
 from typing import Any
 
 from django.conf import settings
-from django.core.management.base import CommandError
+from django.core.management.base import CommandError, CommandParser
 from django.db import connections
 
 from dashboard.core.config.heap import import_permanently
@@ -21,9 +21,12 @@ from dashboard.management.table_commands import require_usable_keys, use_databas
 class ApiCommand(WarrenCommand):
     """Runs the module of the same name in `dashboard.integrations.cli`, with a client that needs no server."""
 
-    @property
-    def name(self) -> str:
-        return type(self).__module__.rpartition(".")[2]
+    name: str
+
+    def create_parser(self, prog_name: str, subcommand: str, **options: Any) -> CommandParser:
+        """Remember the name, because this is the only method to which `call_command` passes it."""
+        self.name = subcommand
+        return super().create_parser(prog_name, subcommand, **options)
 
     def run(self, options: Namespace) -> int:
         """Return the exit status. Override this for the options that work only locally."""
@@ -38,6 +41,7 @@ class ApiCommand(WarrenCommand):
 
     def run_from_argv(self, argv: list[str]) -> None:
         """Parse arguments and report errors as a remote command does, instead of in Django's way."""
+        self.name = argv[1]
         try:
             sys.exit(run_command(self.name, argv[2:], self.run))
         finally:

@@ -1,7 +1,3 @@
 """`warren rules`, which is implemented in `dashboard.integrations.cli.rules`."""
 
-from dashboard.management.api_command import ApiCommand
-
-
-class Command(ApiCommand):
-    pass
+from dashboard.management.api_command import ApiCommand as Command  # noqa: F401 - Django loads this name
