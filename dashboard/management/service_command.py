@@ -1,13 +1,19 @@
 """The base class of the `up`, `run` and `prepare` commands, which format their output like the log."""
 
 import logging
+import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from io import TextIOBase
 from typing import Any, TextIO
 
 from django.conf import settings
 
+from dashboard.core.config import environment as env
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.core.config.json_logs import format_json_log_line
+from dashboard.install.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
 from dashboard.management.base import WarrenCommand
 
 
@@ -24,6 +30,23 @@ class ServiceCommand(WarrenCommand):
         """Write a line immediately, even if the output is a pipe or a file."""
         self.stdout.write(line)
         self.stdout.flush()
+
+    @contextmanager
+    def exit_on_start_error(self) -> Iterator[None]:
+        try:
+            with convert_storage_errors_to_start_errors():
+                yield
+        except CannotStartError as error:
+            self.stderr.write(str(error))
+            sys.exit(1)
+
+
+def change_to_base_dir() -> None:
+    """Make the paths in the environment absolute first, so that they still work afterward."""
+    os.environ["WARREN_DATA_DIR"] = str(settings.WARREN_DATA_DIR)
+    os.environ["WARREN_STATIC_DIR"] = str(settings.STATIC_ROOT)
+    env.make_file_paths_absolute()
+    os.chdir(BASE_DIR)
 
 
 class _JsonLogWriter(TextIOBase):

@@ -2,7 +2,6 @@
 
 import math
 import os
-import sys
 from functools import partial
 from typing import Any
 
@@ -10,16 +9,13 @@ from django.conf import settings
 from django.db import connections
 
 from dashboard.common.process_checks import probe_results
-from dashboard.core.config import environment as env
-from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.core.config.json_logs import PROCESS_VARIABLE
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import enforce_checks
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.preparation import collect_static_files_if_changed
 from dashboard.install.supervisor.processes import list_processes
-from dashboard.install.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
-from dashboard.management.service_command import ServiceCommand
+from dashboard.management.service_command import ServiceCommand, change_to_base_dir
 
 
 class Command(ServiceCommand):
@@ -29,26 +25,18 @@ class Command(ServiceCommand):
 
     def handle(self, *_args: Any, process: str, **_options: Any) -> None:
         """Run the checks, wait until the database is migrated, then exec the process."""
-        try:
-            with convert_storage_errors_to_start_errors():
-                # A restarted container has the same process ID, so the previous results would still count.
-                _report_starting(process, "Starting.")
-                enforce_checks(Stage.START, wait_s=math.inf, on_wait=partial(_report_starting, process))
-                if process == "web":
-                    # Each machine has its own copy of the static files.
-                    with hold_installation_lock(self.stderr.write):
-                        collect_static_files_if_changed()
-        except CannotStartError as error:
-            self.stderr.write(str(error))
-            sys.exit(1)
+        with self.exit_on_start_error():
+            # A restarted container has the same process ID, so the previous results would still count.
+            _report_starting(process, "Starting.")
+            enforce_checks(Stage.START, wait_s=math.inf, on_wait=partial(_report_starting, process))
+            if process == "web":
+                # Each machine has its own copy of the static files.
+                with hold_installation_lock(self.stderr.write):
+                    collect_static_files_if_changed()
         connections.close_all()
         child = next(child for child in list_processes() if child.name == process)
         os.environ.update(child.environment, **{PROCESS_VARIABLE: child.name})
-        # Use absolute paths, because the working directory is about to change.
-        os.environ["WARREN_DATA_DIR"] = str(settings.WARREN_DATA_DIR)
-        os.environ["WARREN_STATIC_DIR"] = str(settings.STATIC_ROOT)
-        env.make_file_paths_absolute()
-        os.chdir(BASE_DIR)
+        change_to_base_dir()
         os.execv(child.argv[0], child.argv)  # noqa: S606 - our own module
 
 

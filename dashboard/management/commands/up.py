@@ -7,8 +7,6 @@ from typing import Any
 from django.conf import settings
 from django.db import connections
 
-from dashboard.core.config import environment as env
-from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.install import preparation
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import BEFORE_MIGRATING, enforce_checks
@@ -19,13 +17,8 @@ from dashboard.install.supervisor.processes import (
     get_local_url,
     list_processes_with_embedded_beat,
 )
-from dashboard.install.supervisor.start_checks import (
-    CannotStartError,
-    convert_storage_errors_to_start_errors,
-    lock_data_folder,
-    require_available_port,
-)
-from dashboard.management.service_command import ServiceCommand
+from dashboard.install.supervisor.start_checks import lock_data_folder, require_available_port
+from dashboard.management.service_command import ServiceCommand, change_to_base_dir
 
 
 class Command(ServiceCommand):
@@ -33,16 +26,12 @@ class Command(ServiceCommand):
 
     def handle(self, *_args: Any, **_options: Any) -> None:
         """Prepare the installation, then exec the supervisor. Exit with 1 if Warren can't start."""
-        try:
-            with convert_storage_errors_to_start_errors():
-                lock_data_folder(settings.WARREN_DATA_DIR)
-                require_available_port(settings.WARREN_HOST, settings.WARREN_PORT)
-                enforce_checks(Stage.START, BEFORE_MIGRATING)
-                self.prepare()
-                welcome = self._update_installation()
-        except CannotStartError as error:
-            self.stderr.write(str(error))
-            sys.exit(1)
+        with self.exit_on_start_error():
+            lock_data_folder(settings.WARREN_DATA_DIR)
+            require_available_port(settings.WARREN_HOST, settings.WARREN_PORT)
+            enforce_checks(Stage.START, BEFORE_MIGRATING)
+            self.prepare()
+            welcome = self._update_installation()
         connections.close_all()
         self.stdout.flush()
         self._exec_supervisor(welcome)
@@ -94,11 +83,7 @@ class Command(ServiceCommand):
             json_logs=settings.WARREN_LOG_FORMAT == "json",
             preload="dashboard.install.supervisor.preload",
         )
-        # The supervisor starts in a fresh interpreter, without this process's memory and secrets. Use absolute paths,
-        # because the working directory is about to change.
-        os.environ["WARREN_DATA_DIR"] = str(settings.WARREN_DATA_DIR)
-        os.environ["WARREN_STATIC_DIR"] = str(settings.STATIC_ROOT)
-        env.make_file_paths_absolute()
-        os.chdir(BASE_DIR)
+        # The supervisor starts in a fresh interpreter, without this process's memory and secrets.
+        change_to_base_dir()
         command = [sys.executable, "-m", "dashboard.install.supervisor", str(write_plan_to_pipe(plan))]
         os.execve(sys.executable, command, build_child_environment() | ENVIRONMENT)  # noqa: S606 - our own module
