@@ -1,7 +1,7 @@
 """Keeps the audit entries that only the replaced database has."""
 
 from collections.abc import Mapping
-from itertools import count
+from itertools import batched, count
 from typing import Any
 
 from django.db import connection
@@ -31,7 +31,7 @@ class AuditMerge:
         self._entries: list[Any] = []
         self._details: dict[Any, list[Any]] = {model: [] for model in ENTRY_DETAILS}
         kept = [state.pk for key, state in history.current.items() if self._is_newer_than_backup(key)]
-        for batch in rows.split_into_batches(iter(kept), _BATCH):
+        for batch in batched(kept, _BATCH, strict=False):
             self._entries += AuditEntry.objects.filter(pk__in=batch).values()
             for model, details in self._details.items():
                 details.extend(model.objects.filter(entry__in=batch).order_by("pk").values())

@@ -3,7 +3,6 @@
 import signal
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from types import FrameType
 
 from django.core.management.base import CommandError
 from django.db import DatabaseError
@@ -27,7 +26,7 @@ def convert_to_command_error(what: str) -> Iterator[None]:
     `what` is a prefix for the error message, such as "The backup was not written". This context manager undoes nothing,
     so the block must roll back its own work when it fails.
     """
-    signal.signal(signal.SIGTERM, _raise_keyboard_interrupt)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         yield
     except (BackupError, CannotStartError, WrongKeysError, UnconfirmedLossError) as error:
@@ -87,7 +86,3 @@ def _describe_kept_messages(kept: KeptMessages) -> str:
     if kept.brokers:
         text += f" Their brokers were also kept, paused and without history or grants: {', '.join(kept.brokers)}."
     return text
-
-
-def _raise_keyboard_interrupt(_number: int, _snapshot: FrameType | None) -> None:
-    raise KeyboardInterrupt

@@ -2,8 +2,8 @@
 
 # ruff: noqa: SLF001 - `_meta` and `_base_manager` are Django's documented ways to read models
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from collections.abc import Iterable, Sequence
+from itertools import batched
 from typing import Any
 
 from django.core.management.color import no_style
@@ -108,7 +108,7 @@ def insert_rows(model: type[Model], values: Sequence[dict[str, Any]]) -> None:
     if values:
         fields = [field for field in model._meta.concrete_fields if field.attname in values[0] or not field.primary_key]
         rows = (tuple(row.get(field.attname, field.get_default()) for field in fields) for row in values)
-        _insert_batches(model, fields, split_into_batches(rows, _ROWS), connections[DEFAULT_DB_ALIAS])
+        _insert_batches(model, fields, batched(rows, _ROWS, strict=False), connections[DEFAULT_DB_ALIAS])
 
 
 def _copy_table(model: type[Model], source: str, goal: BaseDatabaseWrapper) -> int:
@@ -116,11 +116,11 @@ def _copy_table(model: type[Model], source: str, goal: BaseDatabaseWrapper) -> i
     at_once = _LONG_ROWS if any(isinstance(field, BinaryField) for field in fields) else _ROWS
     # Without ordering, SQLite reads the table directly instead of an index.
     rows = model._base_manager.using(source).order_by().values_list(*(field.attname for field in fields))
-    return _insert_batches(model, fields, split_into_batches(rows.iterator(chunk_size=at_once), at_once), goal)
+    return _insert_batches(model, fields, batched(rows.iterator(chunk_size=at_once), at_once, strict=False), goal)
 
 
 def _insert_batches(
-    model: type[Model], fields: Sequence[Field[Any, Any]], batches: Iterable[list[Any]], goal: BaseDatabaseWrapper
+    model: type[Model], fields: Sequence[Field[Any, Any]], batches: Iterable[Sequence[Any]], goal: BaseDatabaseWrapper
 ) -> int:
     quote = goal.ops.quote_name
     columns = ", ".join(quote(str(field.column)) for field in fields)
@@ -142,11 +142,6 @@ def _insert_batches(
                 ) from error
             copied += len(batch)
     return copied
-
-
-def split_into_batches(rows: Iterator[Any], most: int) -> Iterator[list[Any]]:
-    while batch := list(islice(rows, most)):
-        yield batch
 
 
 def _prepare_value_for_insert(field: Field[Any, Any], value: Any, goal: BaseDatabaseWrapper) -> Any:

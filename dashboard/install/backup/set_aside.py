@@ -3,11 +3,12 @@
 # ruff: noqa: SLF001, S608 - `_meta` is Django's documented way to read models, and all names are our own
 
 from collections.abc import Iterable, Mapping
+from itertools import batched
 
 from django.db import connection
 from django.db.models import Model
 
-from dashboard.install.backup.rows import advance_sequences, split_into_batches
+from dashboard.install.backup.rows import advance_sequences
 
 _BATCH = 500
 
@@ -21,7 +22,7 @@ class SetAsideRows:
         self._copy = f"kept_{self._table}"
         with connection.cursor() as cursor:
             cursor.execute(f"CREATE TEMPORARY TABLE {self._copy} AS SELECT * FROM {self._table} WHERE 1 = 0")
-            for batch in split_into_batches(iter(ids), _BATCH):
+            for batch in batched(ids, _BATCH, strict=False):
                 places = ", ".join(["%s"] * len(batch))
                 cursor.execute(
                     f"INSERT INTO {self._copy} SELECT * FROM {self._table} WHERE {column} IN ({places})", batch

@@ -140,7 +140,7 @@ def _print_diff(diff: Json) -> None:
 
 def _describe_message_losses(preview: Json) -> Iterator[str]:
     for loss in preview["losses"]:
-        count = "an unknown number of messages" if loss["messages"] is None else format_message_count(loss["messages"])
+        count = format_message_count(loss["messages"])
         route = f". {loss['detail']}" if loss["kind"] == "dead-letter route" else ""
         yield f"  {loss['name']!r} in {loss['vhost']!r}: {count}{route}"
     yield from preview["notes"]

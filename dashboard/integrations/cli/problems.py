@@ -80,6 +80,4 @@ def _mention_system_problems(client: Client) -> None:
         print_to_stderr(f"Could not list Warren’s own problems. {error}")
         return
     if count:
-        print_to_stderr(
-            f"Warren itself has {count:,} open {'problem' if count == 1 else 'problems'}. Add --own for details."
-        )
+        print_to_stderr(f"Warren itself has {format_count_with_noun(count, 'open problem')}. Add --own for details.")
