@@ -27,10 +27,6 @@ _RETRY_S = 0.25
 _REQUIRED_SIZES = 3
 
 
-class StillRunningError(CannotStartError):
-    """The version that last migrated the database is still running."""
-
-
 def require_keys_for_upgrade() -> None:
     """Raise CannotStartError if a key is missing. Migrations can't be reversed, and some encrypt data."""
     try:
@@ -41,7 +37,7 @@ def require_keys_for_upgrade() -> None:
 
 @contextmanager
 def guard_upgrade(say: Say, *, wait_s: float = 0) -> Iterator[None]:
-    """Run the block, which migrates, once the other version has stopped. Raises StillRunningError after `wait_s`."""
+    """Run the block, which migrates, once the other version has stopped. Raises CannotStartError after `wait_s`."""
     _wait_until_stopped(say, wait_s)
     with _keep_sqlite_copy(say) if connection.vendor == "sqlite" else nullcontext():
         say("Migrating the database. This can take a few minutes. If it is interrupted, start this version again.")
@@ -60,7 +56,7 @@ def _wait_until_stopped(say: Say, wait_s: float) -> None:
         say("Waiting for the previous version's processes to stop. Making sure of that takes up to 25 seconds.")
     while running := find_other_version():
         if clock.monotonic() >= deadline:
-            raise StillRunningError(
+            raise CannotStartError(
                 f"The database needs migrating, but another version of Warren is still running: {running}. "
                 "Stop Warren on every machine, and try again. Nothing was changed."
             )

@@ -1,7 +1,6 @@
 """The liveness, readiness and Prometheus endpoints: /healthz, /readyz and /metrics."""
 
 import logging
-from dataclasses import dataclass
 
 from django.contrib.auth.decorators import login_not_required
 from django.http import HttpRequest, HttpResponse, JsonResponse
@@ -23,19 +22,6 @@ from dashboard.integrations.prometheus.warren_metrics import build_prometheus_re
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class ReadinessCheck:
-    """The result of one readiness check. A failure makes the process unready only if `required` is true."""
-
-    name: str
-    ok: bool
-    required: bool
-    detail: str
-
-    def serialize(self) -> dict[str, object]:
-        return {"name": self.name, "ok": self.ok, "required": self.required, "sentence": self.detail}
-
-
 @login_not_required
 @require_safe
 def healthz(_request: HttpRequest) -> HttpResponse:
@@ -52,9 +38,9 @@ def readyz(_request: HttpRequest) -> HttpResponse:
     collector is reported but doesn't cause a 503, because pages can still show stored data.
     """
     checks = _run_readiness_checks()
-    ready = all(check.ok for check in checks if check.required)
+    ready = all(check["ok"] for check in checks if check["required"])
     return JsonResponse(
-        {"ready": ready, "checks": [check.serialize() for check in checks]},
+        {"ready": ready, "checks": checks},
         status=200 if ready else 503,
         headers={} if ready else {"Retry-After": "5"},
     )
@@ -82,14 +68,14 @@ def prometheus_metrics(request: HttpRequest) -> HttpResponse:
     return HttpResponse(encode(collectors), content_type=content_type)
 
 
-def _run_readiness_checks() -> list[ReadinessCheck]:
-    results = {}
+def _run_readiness_checks() -> list[dict[str, object]]:
+    results: dict[str, dict[str, object]] = {}
     for check, finding in run_checks(Stage.WEB_PROBE):
         failed, required = bool(finding.remedy), Stage.WEB_PROBE in check.fails
         if failed and required:
             logger.warning("Not ready: %s", finding)
         detail = check.public[failed] if check.public else finding.detail
-        results[check.name] = ReadinessCheck(check.name, not failed, required, detail)
+        results[check.name] = {"name": check.name, "ok": not failed, "required": required, "sentence": detail}
     return [*results.values()]
 
 

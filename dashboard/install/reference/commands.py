@@ -22,11 +22,8 @@ def render_command_reference() -> str:
 
 def _render_command_usage(command: str, parser: argparse.ArgumentParser, summary: str) -> Iterator[str]:
     """Yield a command's usage and options, followed by those of its subcommands."""
-    actions = [
-        action
-        for action in _list_parser_arguments(parser)
-        if action.dest != "help" and action.help != argparse.SUPPRESS
-    ]
+    declared = parser._actions  # noqa: SLF001 - argparse has no public way to list arguments
+    actions = [action for action in declared if action.dest != "help" and action.help != argparse.SUPPRESS]
     subcommands = next((action for action in actions if action.nargs == argparse.PARSER), None)
     arguments = [action for action in actions if action is not subcommands]
     positionals = [_format_argument(action) for action in arguments if not action.option_strings]
@@ -41,10 +38,6 @@ def _render_command_usage(command: str, parser: argparse.ArgumentParser, summary
             yield from _render_command_usage(
                 " ".join([command, *positionals, name]), subparser, summaries.get(name, "")
             )
-
-
-def _list_parser_arguments(parser: argparse.ArgumentParser) -> list[argparse.Action]:
-    return parser._actions  # noqa: SLF001 - argparse has no public way to list arguments
 
 
 def _format_argument(action: argparse.Action) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from brokers.access.member_changes import GATEWAY, list_imported_access_steps
 from brokers.messages.followed.give_way import suspend_auto_scans, suspend_collecting
@@ -21,6 +21,7 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import ANY_QUEUE, Permission, QueueName, Role
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.core.config.base_path import API_ROOT
+from dashboard.integrations.gateway.routes import Route, RouteRequirement
 from dashboard.messages.actions import messages
 from dashboard.operations.actions.revocations import change_access
 
@@ -31,22 +32,10 @@ _REMOVALS: Final = frozenset({"queue.purge", "queue.delete", "vhost.delete"})
 _EMPTIES: Final = frozenset({"queue.purge", "queue.delete", "messages.get"})
 
 
-class WriteRoute(Protocol):
-    """A management API route that changes the broker and is proxied by Warren."""
-
-    @property
-    def needs(self) -> str:
-        """The name of the required permission."""
-
-    @property
-    def action(self) -> str:
-        """The action's name in the audit log."""
-
-
 def send_and_audit_broker_request(
     actor: Actor,
     broker: Broker,
-    route: WriteRoute,
+    route: Route,
     vhost: str,
     names: Mapping[str, str],
     body: Mapping[str, Any],
@@ -64,7 +53,7 @@ def send_and_audit_broker_request(
     if route.action == "messages.get" and not actor.rights.has_permission(Permission.PEEK, broker.pk, vhost, queue):
         # Consuming messages also reveals their content.
         permission = Permission.PEEK
-    if route.needs == "administer" and not actor.rights.has_role(Role.ADMINISTRATOR, broker.pk):
+    if route.needs == RouteRequirement.ADMINISTER and not actor.rights.has_role(Role.ADMINISTRATOR, broker.pk):
         vhost = ""
     subject = "/".join(value for name, value in names.items() if name != "vhost") or vhost
     intent = {"names": dict(names), "body": _summarize_body_for_audit(route.action, body)}

@@ -12,7 +12,8 @@ from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.key_rotation import rotate_keys
 from dashboard.install.message_loss import UnconfirmedLossError
 from dashboard.install.schema import list_unapplied_migrations
-from dashboard.install.upgrade import StillRunningError, apply_migrations, guard_upgrade
+from dashboard.install.supervisor.start_checks import CannotStartError
+from dashboard.install.upgrade import apply_migrations, guard_upgrade
 from dashboard.integrations.cli.output import escape_multiline_text
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, require_matching_database
@@ -30,7 +31,7 @@ class Command(WarrenCommand):
             done = rotate_keys(
                 discard_unreadable=options["discard_unreadable"], expected_messages=options["expected_messages"]
             )
-        except (StillRunningError, WrongKeysError, UnconfirmedLossError) as error:
+        except (CannotStartError, WrongKeysError, UnconfirmedLossError) as error:
             raise CommandError(escape_multiline_text(str(error))) from error
         first, *old = list_own_fingerprints()
         if old and done.was_current:
