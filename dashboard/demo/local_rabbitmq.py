@@ -64,11 +64,6 @@ class LocalBroker:
         return f"amqp://{self.username}:{self.password}@{self.host}:{self.amqp_port}/%2F"
 
     @property
-    def stream(self) -> str:
-        """The stream protocol URL, with credentials."""
-        return f"rabbitmq-stream://{self.username}:{self.password}@{self.host}:{self.stream_port}/%2F"
-
-    @property
     def management(self) -> str:
         """The management API URL, without credentials."""
         return f"http://{self.host}:{self.management_port}"
@@ -138,9 +133,8 @@ class LocalRabbitMQ:
             shutil.rmtree(self.folder / "data", ignore_errors=True)
         for name in ("data", "log"):
             (self.folder / name).mkdir(exist_ok=True)
-        broker = self._load_saved_broker(detect_server_version(server)) or self._build_new_broker(
-            detect_server_version(server)
-        )
+        version = detect_server_version(server)
+        broker = self._load_saved_broker(version) or self._build_new_broker(version)
         save_broker(self.folder, broker)
         self._write_plugins(_PLUGINS)
         (self.folder / "env.conf").write_text("")
@@ -348,18 +342,10 @@ def is_broker_responding(broker: LocalBroker, *, has_prometheus: bool = True) ->
     return True
 
 
-def _run_node(
-    folder: Path,
-    watched: int | None,
-    server: Path | None,
-    config: str,
-    plugins: Sequence[str],
-    without_plugins: Sequence[str],
-) -> int:
-    """Run the RabbitMQ node until a stop signal arrives or the process with the PID `watched` exits.
-
-    Return the exit status: 1 if the node failed, or else 0.
-    """
+def _run_node(options: argparse.Namespace) -> int:
+    """Run the node until a stop signal arrives or the watched process exits. Return 1 if the node failed."""
+    folder: Path = options.folder
+    has_prometheus = "rabbitmq_prometheus" not in options.without_plugins
     reading, writing = os.pipe()
 
     def request_stop(_number: int, _snapshot: FrameType | None) -> None:
@@ -367,20 +353,20 @@ def _run_node(
 
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, request_stop)
-    node = LocalRabbitMQ(folder, server=server)
+    node = LocalRabbitMQ(folder, server=options.server)
     (folder / "ready").unlink(missing_ok=True)
     try:
         broker = node.prepare()
-        node.extend_configuration(config, plugins, without_plugins)
+        node.extend_configuration(options.config, options.plugins, options.without_plugins)
         node.start(broker)
         ready = False
         while True:
-            if select.select([reading], [], [], 0.2)[0] or (watched and not does_process_exist(watched)):
+            if select.select([reading], [], [], 0.2)[0] or (options.watch and not does_process_exist(options.watch)):
                 return 0
             if not node.is_running():
                 sys.stderr.write(f"RabbitMQ exited. Last log lines:\n{node.read_output_tail()}\n")
                 return 1
-            if not ready and is_broker_responding(broker, has_prometheus="rabbitmq_prometheus" not in without_plugins):
+            if not ready and is_broker_responding(broker, has_prometheus=has_prometheus):
                 ready = True
                 (folder / "data" / "complete").touch()
                 (folder / "ready").write_text(str(os.getpid()))
@@ -407,14 +393,7 @@ def main() -> int:
     if arguments.demo:
         arguments.config += "\n" + (DEMO_CONFIG_DIR / "demo.conf").read_text()
         arguments.plugins += re.findall(r"\w+", (DEMO_CONFIG_DIR / "enabled_plugins").read_text())
-    return _run_node(
-        arguments.folder,
-        arguments.watch,
-        arguments.server,
-        arguments.config,
-        arguments.plugins,
-        arguments.without_plugins,
-    )
+    return _run_node(arguments)
 
 
 if __name__ == "__main__":

@@ -334,7 +334,7 @@ def as_test_broker(local: LocalBroker) -> TestBroker:
         "amqp": local.amqp,
         "management": local.management,
         "prometheus": local.prometheus,
-        "stream": local.stream,
+        "stream": f"rabbitmq-stream://{local.username}:{local.password}@{local.host}:{local.stream_port}/%2F",
     }
     return TestBroker(
         version, local.amqp, local.management, local.prometheus, local.username, local.password, nodes=[node]
