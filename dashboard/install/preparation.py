@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from importlib.metadata import PackageNotFoundError, version
+from importlib.metadata import version
 from pathlib import Path
 
 from django.conf import settings
@@ -165,11 +165,7 @@ def _iter_static_files() -> Iterator[tuple[str, Path]]:
 def _compute_static_fingerprint() -> str:
     """Return a hash that changes whenever the static files need to be collected again."""
     facts: list[tuple[str, ...]] = [(settings.STORAGES["staticfiles"]["BACKEND"],)]
-    for package in _PACKAGES:
-        try:
-            facts.append((package, version(package)))
-        except PackageNotFoundError:
-            facts.append((package, ""))
+    facts += [(package, version(package)) for package in _PACKAGES]
     for name, path in _iter_static_files():
         # Hash the content, because building a container image changes modification times.
         own = path.is_relative_to(FILES_DIR / "static")
