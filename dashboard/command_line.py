@@ -1,5 +1,6 @@
 """The command-line entry point, for the installed `warren` command and for `manage.py`."""
 
+import gc
 import os
 import sys
 from contextlib import suppress
@@ -7,7 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import NoReturn
 
 from django.core.exceptions import ImproperlyConfigured
-from django.core.management import CommandError, load_command_class
+from django.core.management import BaseCommand, CommandError, ManagementUtility, load_command_class
 
 from dashboard.core.config import environment as env
 from dashboard.core.config.data_folder import COMMAND, describe_missing_database, is_offline_check
@@ -16,12 +17,31 @@ from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 from dashboard.integrations.cli.main import get_error_status, run_command_if_remote
 from dashboard.management.base import WarrenCommand
 from dashboard.management.descriptions import DESCRIPTIONS
-from dashboard.management.utility import CommandRunner
 
 _NO_DRIVER = (
     "WARREN_DATABASE_URL points to PostgreSQL, but the driver is not installed. "
     "In Warren's Python environment, run: pip install 'psycopg[binary]'"
 )
+
+
+class CommandRunner(ManagementUtility):
+    """Pauses garbage collection until the command is imported, because imports leave almost no garbage."""
+
+    def execute(self) -> None:
+        # NumPy would start a busy-waiting thread for each core.
+        os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+        gc.disable()
+        try:
+            super().execute()
+        finally:
+            gc.enable()
+
+    def fetch_command(self, subcommand: str) -> BaseCommand:
+        command = super().fetch_command(subcommand)
+        # Later collections, including those at exit, skip frozen objects.
+        gc.freeze()
+        gc.enable()
+        return command
 
 
 def main() -> None:

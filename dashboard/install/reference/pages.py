@@ -5,9 +5,12 @@ from collections.abc import Callable
 from brokers.metrics import document
 from brokers.rabbitmq.operations import parity
 from dashboard.install.reference.commands import render_command_reference
-from dashboard.install.reference.deployment import render_chart_settings, render_compose_settings
 from dashboard.install.reference.endpoints import render_endpoint_reference
-from dashboard.install.reference.settings import render_settings_reference
+from dashboard.install.reference.settings import (
+    render_chart_settings,
+    render_compose_settings,
+    render_settings_reference,
+)
 
 PAGES: dict[str, Callable[[], str]] = {
     "docker/compose.settings.yaml": render_compose_settings,

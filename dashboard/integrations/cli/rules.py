@@ -3,6 +3,7 @@
 import datetime as dt
 import json
 from argparse import Namespace
+from collections.abc import Iterator
 from functools import partial
 from http import HTTPStatus
 from typing import Final
@@ -12,7 +13,6 @@ import yaml
 from brokers.core import clock
 from brokers.core.units.durations import parse_duration_seconds
 from dashboard.integrations.cli.client import ApiError, Client
-from dashboard.integrations.cli.conversion_report import describe_conversions
 from dashboard.integrations.cli.output import (
     CliError,
     Json,
@@ -61,9 +61,28 @@ def _print_changes(summary: Json, options: Namespace) -> None:
     if options.json:
         print_json(summary)
         return
-    for line in describe_conversions(summary["conversions"]):
+    for line in _describe_conversions(summary["conversions"]):
         print_line(line)
     print_file_changes(summary, prune=options.prune)
+
+
+def _describe_conversions(conversions: list[Json]) -> Iterator[str]:
+    """Yield each converted rule with its differences, then each other rule with its reason."""
+    converted = [item for item in conversions if item["rules"]]
+    for item in converted:
+        yield f"Converted: {item['name']} (line {item['line']})"
+        yield f"    from: {' '.join(item['expr'].split())}"
+        for rule in item["rules"]:
+            fields = {"kind": "queue", **rule}
+            shown = (name for name in fields if name not in {"name", "note", "mute_recurring"})
+            yield f"    to:   {', '.join(f'{name}: {json.dumps(fields[name], ensure_ascii=False)}' for name in shown)}"
+        yield from (f"    note: {difference}" for difference in item["differences"])
+    for item in conversions:
+        if not item["rules"]:
+            yield f"Not converted: {item['name']} (line {item['line']})"
+            yield f"    {item['reason']} {item['equivalent']}".rstrip()
+    if conversions:
+        yield f"Prometheus rules converted: {len(converted):,} of {len(conversions):,}."
 
 
 def _backtest(client: Client, options: Namespace) -> None:
@@ -74,7 +93,7 @@ def _backtest(client: Client, options: Namespace) -> None:
         raise CliError(f"--span: {error}") from error
     period = {"from": start.isoformat(), "to": end.isoformat()}
     file = client.post(f"{_FILE}/validate", read_file(options.file))
-    for note in (*describe_conversions(file["conversions"]), *(f"Warning: {warning}" for warning in file["warnings"])):
+    for note in (*_describe_conversions(file["conversions"]), *(f"Warning: {warning}" for warning in file["warnings"])):
         print_to_stderr(escape_for_terminal(note))
     for rule in file["rules"]:
         _print_backtest(client, rule["name"], client.post("/alerts/rules/backtest", rule, **period))
