@@ -55,10 +55,7 @@ class DashboardConfig(AppConfig):
 
 
 def _run_job(module: str, running: RunningJob) -> None:
-    """Import a job's module and run the job.
-
-    The import is deferred so that only the worker that runs the job loads the module.
-    """
+    """The import is deferred so that only the worker that runs the job loads the module."""
     importlib.import_module(module).run(running)
 
 

@@ -45,7 +45,6 @@ class CommandRunner(ManagementUtility):
 
 
 def main() -> None:
-    """Run one management command."""
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
     arguments = sys.argv[1:]
     if "--version" in arguments or arguments == ["version"]:

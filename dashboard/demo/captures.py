@@ -57,7 +57,6 @@ _FAILURES: Final = {
 
 
 def read_deployed_version(folder: Path) -> str:
-    """Return the currently deployed version of the demo's payment consumers."""
     try:
         return (folder / VERSION_FILE).read_text() or GOOD_VERSION
     except FileNotFoundError:

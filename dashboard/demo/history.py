@@ -47,10 +47,7 @@ _RAW_MS: Final = HOUR_MS
 
 
 def seed_history(broker: Broker, now_ms: int) -> None:
-    """Store all but the last hours of the history, with an annotation that marks it as generated.
-
-    Does nothing if the broker already has history.
-    """
+    """Store all but the last hours of the history, and mark it as generated. Does nothing if there is history."""
     if Span.objects.filter(broker=broker).exists() or Snapshot.objects.filter(broker=broker).exists():
         return
     end_ms = get_window_start(now_ms - _RAW_MS, Level.TEN_MINUTES.window_ms)

@@ -46,10 +46,7 @@ logger = logging.getLogger(__name__)
 
 
 def run(folder: Path) -> None:
-    """Run the demo's incident, which consists of a policy change and a faulty deployment.
-
-    The deployment is repeated every hour. The policy change is not, because a visitor may have undone it.
-    """
+    """Repeat the faulty deployment every hour. The policy changes only once, because a visitor may have undone that."""
     start_mail_server()
     # Each pause begins when the previous step has finished, so that a slow machine tells the same story.
     for pause_s, step in chain(_OPENING, cycle(_DEPLOY)):

@@ -5,5 +5,4 @@ from django.http import HttpRequest
 
 
 def get_demo_template_context(_request: HttpRequest) -> dict[str, bool]:
-    """Add `is_demo` to the context of templates."""
     return {"is_demo": settings.WARREN_DEMO}

@@ -70,7 +70,6 @@ class LocalBroker:
 
     @property
     def prometheus(self) -> str:
-        """The URL of the Prometheus metrics."""
         return f"http://{self.host}:{self.prometheus_port}/metrics"
 
 
@@ -95,10 +94,7 @@ def find_rabbitmq_server_executable() -> Path | None:
 
 
 def detect_server_version(server: Path) -> str:
-    """Return the RabbitMQ version, such as "3.10.8", based on the names of its installation folders.
-
-    Return "unknown" if none of the names contains a version.
-    """
+    """Return the RabbitMQ version in the names of its installation folders, such as "3.10.8", or "unknown"."""
     for parent in (server.resolve().parent.parent / "lib", server.resolve().parent.parent / "plugins"):
         for folder in sorted(parent.glob("rabbitmq_server-*")) + sorted(parent.glob("rabbit-*")):
             match = re.search(r"-(\d+\.\d+\.\d+)", folder.name)
@@ -109,10 +105,7 @@ def detect_server_version(server: Path) -> str:
 
 
 class LocalRabbitMQ:
-    """A local RabbitMQ node that keeps its files in `folder`.
-
-    Call `prepare`, `start` and `stop`, in that order. Each method may be called more than once.
-    """
+    """A node that keeps its files in `folder`. Call `prepare`, `start` and `stop` in order. Each can be repeated."""
 
     def __init__(self, folder: Path, username: str = "warren-demo", server: Path | None = None) -> None:
         self.folder = folder.resolve()
@@ -252,7 +245,6 @@ class LocalRabbitMQ:
             )
 
     def read_output_tail(self) -> str:
-        """Return the last 25 lines of the node's output."""
         output = (self.folder / "log" / "server.out").read_text(errors="replace")
         return "\n".join(output.splitlines()[-25:]) or "(nothing)"
 
@@ -300,11 +292,7 @@ def reserve_free_ports(count: int) -> list[int]:
 
 
 def _reserve_port() -> int:
-    """Reserve a free port by opening and closing a connection on it, which leaves it in TIME_WAIT.
-
-    In that state, the kernel won't pick the port automatically for another socket, but a server can still bind to it
-    explicitly.
-    """
+    """Leave a port in TIME_WAIT. The kernel then won't pick it for another socket, but a server can still bind it."""
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()):
         listener.accept()[0].close()
         return int(listener.getsockname()[1])

@@ -52,10 +52,7 @@ def publish_payouts(connection: pika.BlockingConnection, chance: random.Random, 
 
 
 def process_payouts(connection: pika.BlockingConnection, _chance: random.Random, over: threading.Event) -> None:
-    """Consume and process payout messages.
-
-    The first time a payout fails, it is republished with the exception in its headers. The second time, it is rejected.
-    """
+    """Republish a failed payout with the exception in its headers. If it fails again, reject it."""
     channel = connection.channel()
     channel.confirm_delivery()
     channel.basic_qos(prefetch_count=10)
@@ -87,10 +84,7 @@ def process_payouts(connection: pika.BlockingConnection, _chance: random.Random,
 
 
 def pay_merchant(payout: dict[str, Any], *, provider_down: bool) -> None:
-    """Simulate a payout to a merchant.
-
-    Raises UnsupportedCurrencyError if the currency is unknown, or ProviderUnavailableError if the provider is down.
-    """
+    """Simulate a payout. Raises UnsupportedCurrencyError or ProviderUnavailableError."""
     if payout["currency"] not in _RATES:
         raise UnsupportedCurrencyError(f"No exchange rate for {payout['currency']}")
     if provider_down:
@@ -99,5 +93,5 @@ def pay_merchant(payout: dict[str, Any], *, provider_down: bool) -> None:
 
 
 def is_provider_down(elapsed_s: float) -> bool:
-    """Return whether the simulated payment provider is down. `elapsed_s` is the time since payouts started."""
+    """`elapsed_s` is the time since payouts started."""
     return elapsed_s % _AWAY_EVERY_S < _AWAY_FOR_S

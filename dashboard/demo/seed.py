@@ -53,10 +53,7 @@ _LAG_RULE: Final = {
 
 @transaction.atomic
 def seed_demo(broker: Broker) -> None:
-    """Create the demo's users, teams, rules and metric history.
-
-    Call this only when the demo first starts, because it could overwrite a visitor's changes.
-    """
+    """Call this only when the demo first starts, because it could overwrite a visitor's changes."""
     for name, (channel, usernames, patterns) in TEAMS.items():
         team, _ = Team.objects.get_or_create(
             name=name,

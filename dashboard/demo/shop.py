@@ -100,10 +100,7 @@ def _has_lost_topology(broker: LocalBroker) -> bool:
 
 
 def _declare_topology_when_ready(folder: Path, over: threading.Event) -> LocalBroker | None:
-    """Wait until the broker is ready, declare the demo shop's topology, and return the broker.
-
-    Return None if the stop event `over` is set while waiting.
-    """
+    """Return the broker, or None if the stop event `over` is set before the broker is ready."""
     patient_until = None
     while not over.is_set():
         if is_broker_responding(broker := load_broker(folder)):

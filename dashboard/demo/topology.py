@@ -132,10 +132,7 @@ def derive_password(broker: LocalBroker, name: str) -> str:
 
 
 def declare_shop_topology(broker: LocalBroker) -> None:
-    """Declare the shop's whole topology.
-
-    Raises requests.RequestException or pika.exceptions.AMQPError if the broker is unavailable.
-    """
+    """Raises requests.RequestException or pika.exceptions.AMQPError if the broker is unavailable."""
     with requests.Session() as session:
         session.trust_env = False
         session.auth = (broker.username, broker.password)
@@ -160,10 +157,7 @@ def declare_shop_topology(broker: LocalBroker) -> None:
 
 
 def _declare_event_queue(broker: LocalBroker, session: requests.Session) -> None:
-    """Declare the queue that collects broker events.
-
-    It must exist before the demo shop's clients connect, or their connection events would be lost.
-    """
+    """The queue must exist before the shop's clients connect, or their connection events would be lost."""
     if session.get(f"{broker.management}/api/exchanges/%2F/amq.rabbitmq.event", timeout=15).ok:
         with connect(broker, "/", broker.username, broker.password, "declare") as connection:
             channel = connection.channel()

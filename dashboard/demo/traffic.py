@@ -31,7 +31,6 @@ def compute_message_rate_multiplier(now_s: float) -> float:
 
 
 def is_supplier_import_running(now_s: float) -> bool:
-    """Return whether the demo shop's periodic supplier import is running at `now_s`."""
     return now_s % _IMPORT_EVERY_S < _IMPORT_FOR_S
 
 
@@ -86,7 +85,6 @@ def publish_clickstream(connection: pika.BlockingConnection, chance: random.Rand
 
 
 def publish_tenant_events(connection: pika.BlockingConnection, chance: random.Random, over: threading.Event) -> None:
-    """Publish user activity events for a demo tenant, using publisher confirms."""
     channel = connection.channel()
     channel.confirm_delivery()
     for number in iter_sequence_numbers_at_rate(
@@ -99,10 +97,7 @@ def publish_tenant_events(connection: pika.BlockingConnection, chance: random.Ra
 def build_consumer(
     queue: str, *, seconds: float = 0.0, prefetch: int = 20, rejects: float = 0.0, stream: bool = False
 ) -> Callable[[pika.BlockingConnection, random.Random, threading.Event], None]:
-    """Return a consumer that spends about `seconds` on each message.
-
-    `rejects` is the fraction of messages that it rejects without requeuing.
-    """
+    """Return a consumer that spends about `seconds` on each message, and rejects the fraction `rejects`."""
 
     def consume_queue(connection: pika.BlockingConnection, chance: random.Random, over: threading.Event) -> None:
         channel = connection.channel()
@@ -126,10 +121,7 @@ def _publish(channel: BlockingChannel, exchange: str, key: str, body: bytes) -> 
 def iter_sequence_numbers_at_rate(
     connection: pika.BlockingConnection, over: threading.Event, rate: Callable[[], float]
 ) -> Iterator[int]:
-    """Yield 1, 2, 3 and so on, pausing between numbers so that `rate()` of them are yielded per second.
-
-    Publishers loop over this to limit their rate. The connection keeps processing AMQP events during the pauses.
-    """
+    """Yield 1, 2, 3 and so on, `rate()` times per second. The connection processes AMQP events during the pauses."""
     number, due = 0, clock.monotonic()
     while not over.is_set():
         now = clock.monotonic()

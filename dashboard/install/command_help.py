@@ -72,7 +72,6 @@ def get_version_string() -> str:
 
 
 def format_command_overview(*, include_repair: bool) -> str:
-    """Return the help text that lists the commands."""
     width = max(len(name) for names in COMMANDS.values() for name in names) + 3
     lines = [
         f"{get_version_string()}: the console for everyone who runs RabbitMQ.",

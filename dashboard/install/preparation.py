@@ -104,10 +104,7 @@ def collect_static_files_if_changed() -> bool:
 
 
 def create_first_admin() -> list[str]:
-    """Create the first administrator if there are no users, and return sign-in instructions.
-
-    The instructions can contain a password, so print them only to the terminal.
-    """
+    """Return sign-in instructions if there were no users. Print them only to the terminal: they can have a password."""
     admin = first_admin.create_first_admin()
     if admin is None:
         return []
@@ -120,10 +117,7 @@ def create_first_admin() -> list[str]:
 
 
 def register_brokers(addresses: Iterable[str]) -> list[str]:
-    """Register the brokers at the given management URLs.
-
-    Return a message for each broker that was added, changed or rejected.
-    """
+    """Register management URLs, and return a message for each broker that was added, changed or rejected."""
     return _describe_broker_registrations(
         register_brokers_from_environment(addresses, partial(_audit_broker_registration, "WARREN_BROKERS")),
         "WARREN_BROKERS",

@@ -30,7 +30,6 @@ class WarrenCommand(BaseCommand):
     }
 
     def create_parser(self, prog_name: str, subcommand: str, **options: Any) -> CommandParser:
-        """Return the parser of the command named `subcommand`."""
         parser = super().create_parser(prog_name, subcommand, **options)
         parser.description = DESCRIPTIONS[subcommand]
         if subcommand in PARSERS:

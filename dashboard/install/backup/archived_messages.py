@@ -62,11 +62,7 @@ class _Row(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class KeptMessages:
-    """A summary of the archived messages that were preserved when a database was replaced.
-
-    If a message's broker was missing from the new data, that broker was added back with polling paused. `brokers` has
-    the names of those brokers.
-    """
+    """`brokers` names the kept messages' brokers that the new data lacked. They were added back, paused."""
 
     count: int
     undo_copies: int
@@ -270,10 +266,7 @@ def _recreate_broker_as_paused(old: Broker) -> Broker:
 
 
 def _map_current_to_restored_broker_ids(current: Sequence[Broker], incoming: Sequence[Broker]) -> Mapping[int, int]:
-    """Map the ID of each existing broker to the ID of the same broker in the data being restored.
-
-    Brokers are matched by creation time, or else by name and URL.
-    """
+    """Match brokers by creation time, or else by name and URL."""
     by_creation = {broker.created_at: broker.pk for broker in incoming}
     by_name = {(broker.name, broker.management_url): broker.pk for broker in incoming}
     matches = {

@@ -109,7 +109,6 @@ def write_backup_stream(stream: BinaryIO) -> BackupOutcome:
 
 
 def create_temp_file_in_data_folder() -> AbstractContextManager[Path]:
-    """Return a context manager for a temporary file in the data folder, creating the folder if needed."""
     folder = Path(settings.WARREN_DATA_DIR)
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     return create_temp_file_next_to(folder / "backup")

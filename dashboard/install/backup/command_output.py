@@ -79,7 +79,6 @@ def describe_replacement(done: Replacement, *, list_returned: bool = True) -> st
 
 
 def _describe_kept_messages(kept: KeptMessages) -> str:
-    """Describe the archived messages that were kept when `--replace` replaced the database."""
     text = f"Kept {format_count_with_noun(kept.count, 'archived message')} that only the replaced database had."
     if kept.undo_copies:
         text += f" Undo copies kept: {kept.undo_copies:,}."

@@ -52,10 +52,7 @@ def finalize_backup(path: Path, keys: list[str]) -> None:
 
 
 def verify_backup(path: Path) -> BackupManifest:
-    """Verify a backup's checksums and return its manifest.
-
-    Raises BackupError if the file is incomplete, damaged or in a newer format.
-    """
+    """Verify a backup's checksums. Raises BackupError if the file is incomplete, damaged or in a newer format."""
     if not is_backup(path):
         raise BackupError("This file is not a complete Warren backup. If it is compressed, decompress it first.")
     try:

@@ -58,7 +58,6 @@ def is_corruption(error: DatabaseError) -> bool:
 
 
 def build_writable_sqlite_settings(path: Path) -> dict[str, Any]:
-    """Return Django's database settings for writing a new SQLite file."""
     return {"ENGINE": _SQLITE, "NAME": str(path), "OPTIONS": {"init_command": _NEW_FILE}}
 
 

@@ -232,10 +232,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
 
 @contextmanager
 def prevent_warren_from_starting() -> Iterator[None]:
-    """Hold a lock that prevents Warren from starting while the `with` block runs.
-
-    Raises BackupError or CannotStartError if Warren is already running.
-    """
+    """Raises BackupError or CannotStartError if Warren is already running."""
     here = connections[DEFAULT_DB_ALIAS]
     lock = lock_data_folder(settings.WARREN_DATA_DIR, "Stop it first. With Helm, set maintenance=true.")
     try:

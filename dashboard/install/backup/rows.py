@@ -51,10 +51,7 @@ def create_tables(
 
 
 def has_rows(connection: BaseDatabaseWrapper) -> bool:
-    """Return whether any of Warren's tables has rows, regardless of the schema version.
-
-    Masking rules don't count, because a new database already has some.
-    """
+    """This works with any schema version. Masking rules don't count, because a new database already has some."""
     starts = tuple(f"{label}_" for label in get_backup_app_labels())
     with connection.cursor() as cursor:
         names = [name for name in connection.introspection.table_names(cursor) if name.startswith(starts)]

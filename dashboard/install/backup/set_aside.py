@@ -29,10 +29,7 @@ class SetAsideRows:
                 )
 
     def insert(self, **expressions: str) -> int:
-        """Insert the rows after the table's own, and return what was added to each ID.
-
-        `expressions` has the SQL for the columns that change.
-        """
+        """Append the rows, and return what was added to each ID. `expressions` has the SQL for changed columns."""
         columns = [str(field.column) for field in self._model._meta.concrete_fields]
         quote = connection.ops.quote_name
         with connection.cursor() as cursor:

@@ -18,10 +18,7 @@ _AT_ONCE = 16
 
 
 def check_brokers() -> Iterator[Finding]:
-    """Test the connection to each broker that Warren polls, and list what Warren has on it.
-
-    Raises DatabaseError if the list of brokers can't be loaded.
-    """
+    """Test the connection to each polled broker, and list what Warren has on it. Raises DatabaseError."""
     for paused in Broker.objects.filter(paused=True).order_by("name"):
         yield from _list_own_objects(paused, is_reachable=False)
     polled = list(Broker.objects.filter(paused=False).order_by("name"))

@@ -30,10 +30,7 @@ def check_settings(environment: Mapping[str, str] = os.environ) -> Iterator[Find
 
 
 def _get_setting_name(variable: str) -> str:
-    """Return the name of the setting that an environment variable sets.
-
-    For example, both WARREN_X and WARREN_X_FILE set WARREN_X.
-    """
+    """Both WARREN_X and WARREN_X_FILE set WARREN_X."""
     name = variable.removesuffix(env.FILE_SUFFIX)
     return name if name in VARIABLES and not name.endswith("_DIR") else variable
 

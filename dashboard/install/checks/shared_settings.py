@@ -30,10 +30,7 @@ def compute_setting_digests() -> dict[str, str]:
 
 
 def find_differing_settings(reported: Mapping[str, str]) -> list[str]:
-    """Return the names of the settings that differ between this process and another one.
-
-    `reported` holds the hashes of the other process's settings.
-    """
+    """Return the names of the settings that differ from another process's hashes in `reported`."""
     different = [name for name, digest in compute_setting_digests().items() if reported.get(name, digest) != digest]
     # The digests depend on the key, so nothing else can be compared if the key differs.
     return [KEYS] if KEYS in different else different

@@ -11,10 +11,7 @@ from dashboard.install.supervisor.plan import read_plan_from_pipe
 
 
 def main() -> int:
-    """Run the supervisor and return its exit code.
-
-    A child process forked by the supervisor also returns to this function, which then runs that child's Python module.
-    """
+    """Return the supervisor's exit code. A forked child also returns to this function, which runs its module."""
     plan = read_plan_from_pipe(int(sys.argv[1]))
     try:
         return Supervisor(plan).run()

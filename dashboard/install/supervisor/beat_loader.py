@@ -9,7 +9,5 @@ from celery.loaders.app import AppLoader
 
 
 class Loader(AppLoader):
-    """A loader that imports no task modules."""
-
     def import_default_modules(self) -> list[Any]:
         return []

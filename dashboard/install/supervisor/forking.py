@@ -25,10 +25,7 @@ class ForkedProcess:
     """A forked child, with the part of `subprocess.Popen`'s interface that the supervisor uses."""
 
     def __init__(self, child: Child, environment: Mapping[str, str], bind: Callable[[], None]) -> None:
-        """Fork a child process. Raises OSError if forking fails.
-
-        This method returns only in the parent. In the child, it raises InChild.
-        """
+        """Fork, and return in the parent. Raises InChild in the child, and OSError if forking fails."""
         reading, writing = os.pipe()
         # Until the child has reset the handlers, a signal for the child would wake the supervisor instead.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED_SIGNALS)

@@ -40,10 +40,7 @@ class Supervisor:
         self._begun = 0.0
 
     def run(self) -> int:
-        """Run the child processes until a stop signal arrives, then stop them and return 0.
-
-        Inside a newly forked child, this method raises InChild instead of returning.
-        """
+        """Run the children until a stop signal, then stop them and return 0. Raises InChild in a forked child."""
         pid = os.getpid()
         wake, signalled = os.pipe()
         os.set_blocking(signalled, False)
@@ -73,7 +70,6 @@ class Supervisor:
         return 0
 
     def _close_inherited_descriptors(self, *descriptors: int) -> None:
-        """Close the file descriptors that a forked child inherited from the supervisor."""
         self._selector.close()
         for descriptor in descriptors:
             os.close(descriptor)
@@ -213,10 +209,7 @@ class Supervisor:
             self.log.write_line(f"{path} could not be written: {error.strerror}.")
 
     def _stop_all_children(self) -> None:
-        """Stop all child processes and log their remaining output.
-
-        Each child receives SIGTERM, followed by SIGKILL if it is still running after its grace period.
-        """
+        """Send SIGTERM, then SIGKILL after each child's grace period, and log the children's remaining output."""
         # A first password is shown only once, so it is shown even if nothing was ever ready.
         for line in self.plan.welcome if not self._ready else ():
             self.log.write_line(line)

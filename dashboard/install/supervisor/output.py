@@ -40,7 +40,6 @@ class Log:
             self._write(name, line.decode(errors="replace").rstrip("\r"))
 
     def flush_partial_line(self, name: str) -> None:
-        """Log the unfinished line that is buffered for a child process, if there is one."""
         rest = self._pending.pop(name, b"")
         if rest:
             self._write(name, rest.decode(errors="replace"))

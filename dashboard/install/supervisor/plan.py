@@ -62,10 +62,7 @@ def build_child_environment() -> dict[str, str]:
 
 
 def write_plan_to_pipe(plan: ProcessPlan) -> int:
-    """Write a process plan to a new pipe, and return the pipe's read end.
-
-    The file descriptor stays open across `exec`, so that the supervisor can read from it.
-    """
+    """Return the read end of a new pipe. It stays open across `exec`, so that the supervisor can read from it."""
     reading, writing = os.pipe()
     content = json.dumps(asdict(plan)).encode()
     # This write doesn't block: a pipe holds 64 KiB, and a plan is about 2 KiB.

@@ -78,11 +78,7 @@ def list_processes() -> list[Child]:
 
 
 def list_processes_with_embedded_beat(wait_for_file: str) -> list[Child]:
-    """Return the processes that `warren up` runs.
-
-    There is no separate Celery beat process, because beat runs as a thread in the Celery worker. The worker and
-    jobs don't start until the file `wait_for_file` exists.
-    """
+    """Return the processes of `warren up`. The worker and jobs don't start until `wait_for_file` exists."""
     web, worker, jobs, _beat = list_processes()
     worker = replace(
         worker, argv=[*worker.argv, "--include", "dashboard.install.supervisor.embedded_beat"], after_file=wait_for_file

@@ -62,7 +62,6 @@ def require_available_port(host: str, port: int) -> None:
 
 @contextmanager
 def convert_storage_errors_to_start_errors() -> Iterator[None]:
-    """Re-raise database and file errors from the `with` block as CannotStartError."""
     try:
         yield
     except DatabaseError as error:

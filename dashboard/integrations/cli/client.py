@@ -28,11 +28,7 @@ _OUTCOME_UNKNOWN: Final = " The request may have been carried out. Check Warren'
 
 
 class ApiError(CliError):
-    """Raised if a request to Warren's API fails.
-
-    `status` is the HTTP status code, or None if no response arrived. `errors` maps each invalid field to its error
-    message.
-    """
+    """`status` is the HTTP status, or None if no response arrived. `errors` has each invalid field's message."""
 
     def __init__(self, message: str, status: int | None = None, errors: Mapping[str, str] | None = None) -> None:
         super().__init__(message)
@@ -77,7 +73,6 @@ class Client:
                 raise self._build_unexpected_response_error(response) from error
 
     def get_all_pages(self, path: str, **query: object) -> list[Json]:
-        """Fetch every page of a paginated list, and return all of the items."""
         return [item for page in self.iter_pages(path, **query) for item in page["items"]]
 
     def iter_pages(self, path: str, **query: object) -> Iterator[Json]:
@@ -236,10 +231,7 @@ def connect_to_server(url: str, token: str, ca_file: str = "") -> Client:
 
 
 def quote_path_segment(name: str) -> str:
-    """Percent-encode a vhost or queue name for a URL path.
-
-    Raises CliError if the name is empty, `.` or `..`, because a URL path can't contain these names.
-    """
+    """Percent-encode a name. Raises CliError if it is empty, `.` or `..`, which a URL path can't contain."""
     if name in {"", ".", ".."}:
         raise CliError(f"The name “{name}” can't be used in a URL.")
     return quote(name, safe="", errors="surrogateescape")

@@ -97,7 +97,6 @@ def _send_import(client: Client, path: str, options: Namespace) -> Json:
 
 
 def _is_required_message_count_missing(options: Namespace) -> bool:
-    """Return whether --delete-extra was given without the required --expected-messages."""
     return bool(options.delete_extra) and options.expected_messages is None
 
 
@@ -115,10 +114,7 @@ def _wait_for_import(client: Client, path: str) -> Json:
 
 
 def _has_differences(diff: Json, *statuses: str) -> bool:
-    """Return whether a definitions diff contains a difference whose status is in `statuses`.
-
-    Also return True if a problem prevents part of the definitions from being imported.
-    """
+    """A problem that prevents part of the definitions from being imported also counts as a difference."""
     has_problem = any(part["problem"] for part in diff["left_out"])
     return has_problem or any(difference["status"] in statuses for difference in diff["differences"])
 

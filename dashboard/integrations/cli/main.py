@@ -30,10 +30,7 @@ def get_error_status(command: str) -> int:
 
 
 def run_command_if_remote(arguments: Sequence[str]) -> int | None:
-    """Run a command against a remote Warren server, and return its exit status.
-
-    If the command should run locally instead, do nothing and return None.
-    """
+    """Return the exit status, or None if the command should run locally instead."""
     parser = argparse.ArgumentParser(prog=COMMAND, add_help=False, allow_abbrev=False)
     for option in CONNECTION_OPTIONS:
         parser.add_argument(option)

@@ -51,7 +51,6 @@ def print_line(text: str = "") -> None:
 
 
 def print_to_stderr(text: str) -> None:
-    """Write progress or an error to standard error."""
     sys.stderr.write(f"{escape_multiline_text(text)}\n")
 
 
@@ -83,10 +82,7 @@ def read_file(name: str, max_bytes: int = -1) -> bytes:
 
 
 def write_file(name: str, text: str, *, private: bool = False) -> None:
-    """Write text to a file, or to standard output if `name` is "-".
-
-    If `private` is true, a newly created file is readable only by its owner.
-    """
+    """Write to standard output if `name` is "-". With `private`, a new file is readable only by its owner."""
     if name == "-":
         sys.stdout.write(text)
         return

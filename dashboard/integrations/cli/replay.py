@@ -136,7 +136,6 @@ def _wait_for_outcome(statuses: Iterator[Json], wait: int | None) -> Json:
 
 
 def _describe_dry_run(report: Json) -> Iterator[str]:
-    """Yield the summary and the warnings of a replay's dry run."""
     yield f"Dry run: read {format_message_count(report['examined'])}. Nothing was sent."
     if report["why"]:
         yield report["why"]
@@ -175,10 +174,7 @@ def _describe_message_changes(report: Json) -> Iterator[str]:
 
 
 def _describe_failed_replay(replay_id: int, state: str, reason: str, counts: Json, url: str) -> list[str]:
-    """Return the lines of an error report for a replay that failed, was canceled or left messages undelivered.
-
-    Return an empty list if the replay succeeded.
-    """
+    """Return no lines unless the replay failed, was canceled or left messages undelivered."""
     lines = [f"{format_message_count(counts[name])} {text}" for name, text in _UNDELIVERED.items() if counts[name]]
     if state != "done":
         lines.insert(0, f"Replay {replay_id} {_ENDINGS[state]}. {reason}")

@@ -100,10 +100,7 @@ def _list_steps(action: str, names: Mapping[str, str], body: Mapping[str, Any]) 
 
 
 class _FailedError(Exception):
-    """Raised when the broker returns an error response, so that the audit log records a failure.
-
-    The response is still passed on to the client.
-    """
+    """Makes the audit log record the broker's error response as a failure. The client still gets the response."""
 
     def __init__(self, detail: str, answer: BrokerResponse) -> None:
         self.detail, self.answer = detail, answer
@@ -112,11 +109,6 @@ class _FailedError(Exception):
 
 
 def _summarize_body_for_audit(action: str, body: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the version of a request body to store in the audit log.
-
-    For a publish request, only the routing key is stored. For a definitions import, only the number of objects of each
-    kind is stored.
-    """
     if action == "messages.publish":
         return {"routing_key": body.get("routing_key")}
     if action == "definitions.import":

@@ -48,11 +48,7 @@ class ManagementApiReader:
     packed: bool = True
 
     def get(self, segments: list[str], query: Mapping[str, str]) -> BrokerResponse:
-        """Send a GET request to the management API.
-
-        Warren can have two RabbitMQ users for a broker. The request is sent as the monitoring user if that user has
-        access, and otherwise as the management user.
-        """
+        """Send the request as the monitoring user if that user has access, and otherwise as the management user."""
         clients = get_http_clients_or_raise(self.broker)
         monitoring, management = clients.patient, clients.acting
         if management is monitoring:
@@ -78,7 +74,6 @@ class ManagementApiReader:
         return self._fetch_and_check_credentials(get_http_clients_or_raise(self.broker).acting, segments, query)
 
     def get_json(self, segments: list[str], query: Mapping[str, str]) -> Any:
-        """Fetch a path and decode its JSON body."""
         return self.decode_json(self.get(segments, query))
 
     def decode_json(self, answer: BrokerResponse) -> Any:
@@ -109,10 +104,7 @@ class ManagementApiReader:
     def _fetch_list_as_both_users(
         self, monitoring: Client, management: Client, segments: list[str], query: Mapping[str, str]
     ) -> BrokerResponse:
-        """Fetch a list as the monitoring user and again as the management user, and merge the results.
-
-        The two users may have access to different vhosts. The merged list is sorted and paginated according to `query`.
-        """
+        """Merge both users' lists, because they may see different vhosts. Then sort and paginate as `query` says."""
         whole = vhost_filter.build_unpaged_query(query, "vhost")
         answers = [self._fetch_with_deduplication(client, segments, whole) for client in (monitoring, management)]
         successful = [answer for answer in answers if answer.status == HTTPStatus.OK]

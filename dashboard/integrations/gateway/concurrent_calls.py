@@ -41,10 +41,7 @@ class RequestDeduplicator:
         return running.result()
 
     def invalidate(self) -> None:
-        """Stop sharing the broker calls that are in progress with later requests.
-
-        Call this after a write, so that later requests don't get data from before the write.
-        """
+        """Stop sharing the calls in progress. Call this after a write, so that later requests don't get older data."""
         with self._lock:
             self._running.clear()
 

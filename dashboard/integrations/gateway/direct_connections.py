@@ -19,19 +19,13 @@ _SALT = "dashboard.gateway.direct_connections"
 
 
 def replace_node_name_with_alias(name: str) -> str:
-    """Replace the node name inside a connection or channel name with an alias.
-
-    A name that contains no node name is returned unchanged.
-    """
+    """A connection or channel name that contains no node name is returned unchanged."""
     match = _NAME.fullmatch(name)
     return f"<{_compute_node_alias(match['node'])}{match['rest']}" if match and "@" in match["node"] else name
 
 
 def replace_alias_with_node_name(name: str, read_nodes: Callable[[], Iterable[str]]) -> str:
-    """Replace the node alias in a connection or channel name with the real node name.
-
-    `read_nodes` returns the broker's node names. It is called only if there is an alias to look up.
-    """
+    """`read_nodes` returns the broker's node names. It is called only if `name` contains an alias."""
     match = _NAME.fullmatch(name)
     if match is None or not _ALIAS.fullmatch(match["node"]):
         return name

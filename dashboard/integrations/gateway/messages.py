@@ -18,10 +18,7 @@ _BASE64_LINE = re.compile(".{76}")
 def serialize_peeked_messages(
     peek: PeekReport, reader: ContentReader, encoding: str, truncate: int | None
 ) -> list[dict[str, Any]]:
-    """Serialize peeked messages in the format of RabbitMQ's management API.
-
-    Sensitive values are masked before each body is truncated to `truncate` bytes. `encoding` is "auto" or "base64".
-    """
+    """Mask sensitive values, then truncate each body to `truncate` bytes. `encoding` is "auto" or "base64"."""
     exported = [replace(found, raw=reader.read(found.raw).export()) for found in peek.messages]
     return serialize_messages(exported, peek.facts.ready or 0, encoding, truncate)
 

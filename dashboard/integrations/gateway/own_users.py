@@ -56,10 +56,7 @@ def refuse_if_warren_would_be_locked_out(
 def _list_changed_users(
     action: str, names: Mapping[str, str], body: Mapping[str, Any]
 ) -> list[tuple[str, Mapping[str, Any] | None]]:
-    """Return a (name, new settings) pair for each RabbitMQ user that a request changes.
-
-    The settings are None if the request deletes the user.
-    """
+    """Return each changed RabbitMQ user's name and new settings, which are None if the request deletes the user."""
     if "name" in names:
         return [(names["name"], body if action == "user.set" else None)]
     users = body.get("users")

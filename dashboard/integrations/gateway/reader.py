@@ -57,7 +57,6 @@ class ReadHandler:
         return self.rights.can_see_whole_broker(self.reads.broker.pk)
 
     def _get_equivalent_rabbitmq_tag(self) -> str:
-        """Return the RabbitMQ user tag that best matches this user's permissions in Warren."""
         if self._is_broker_admin:
             return "administrator"
         return "monitoring" if self._can_see_whole_broker else "management"
@@ -74,10 +73,7 @@ class ReadHandler:
             raise Http404
 
     def _run_aliveness_test(self, vhost: str) -> HttpResponse:
-        """Respond to an aliveness test request by checking that the vhost is running.
-
-        As in RabbitMQ 4.1 and later, no test message is published.
-        """
+        """Check that the vhost is running. As in RabbitMQ 4.1 and later, no test message is published."""
         vhosts = self.reads.get_json(["vhosts"], {"columns": "name,cluster_state"})
         found = next((item for item in vhosts if item.get("name") == vhost), None)
         if found is None:

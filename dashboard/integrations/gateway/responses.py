@@ -14,7 +14,6 @@ LIMITS: Final = Limits(read=110.0, total=120.0)
 
 
 def convert_to_django_response(answer: BrokerResponse) -> HttpResponse:
-    """Convert a broker's response to a Django response, leaving the body unchanged."""
     if answer.status == HTTPStatus.NOT_ACCEPTABLE:
         # 3.x returns this for an unknown path, because Warren accepts only JSON.
         return build_not_found_response()
@@ -37,7 +36,6 @@ def build_json_response(value: Any, status: HTTPStatus = HTTPStatus.OK) -> HttpR
 
 
 def build_not_found_response() -> HttpResponse:
-    """Return a 404 response in RabbitMQ's format."""
     return build_error_response(HTTPStatus.NOT_FOUND, "Object Not Found", "Not Found")
 
 

@@ -10,10 +10,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 
 
 class RouteRequirement(StrEnum):
-    """The permission that a management API route requires.
-
-    It is checked on the vhost in the URL, or on the whole broker if the URL has no vhost.
-    """
+    """The permission that a route requires on the vhost in its URL, or on the whole broker if the URL has none."""
 
     SEE = "see"
     # A list that is filtered to the vhosts that the user can see.

@@ -88,7 +88,6 @@ def filter_visible_items(listed: list[Item], kind: str, sees: Callable[[str], bo
 
 
 def get_vhost_column_name(kind: str) -> str:
-    """Return the name of the column that holds an item's vhost."""
     return _VHOST_COLUMNS.get(kind, "vhost")
 
 
@@ -99,10 +98,7 @@ def _get_nested_value(item: Any, column: str) -> Any:
 
 
 def hide_node_names(answer: Any) -> Any:
-    """Return a copy of a response that reveals no node names.
-
-    Fields that hold a node name are emptied. A node name inside a connection name is replaced with an alias.
-    """
+    """Return a copy in which node fields are empty, and the node in each connection name is an alias."""
     if isinstance(answer, list):
         return [hide_node_names(item) for item in answer]
     if isinstance(answer, dict):
@@ -127,11 +123,7 @@ def hide_shovel_and_federation_details(links: list[Item]) -> list[Item]:
 
 
 def build_unpaged_query(query: Mapping[str, str], column: str) -> dict[str, str]:
-    """Return a copy of the query parameters without pagination, so that the broker returns the whole list.
-
-    Warren then filters the list by `column` and sorts it. If the query asks for specific columns only, the columns
-    needed for that are added.
-    """
+    """Return a query for the whole list. It includes the columns that Warren needs to sort and filter by `column`."""
     whole = {name: value for name, value in query.items() if name not in _PAGING}
     if "columns" in whole:
         whole["columns"] = ",".join(filter(None, (whole["columns"], "name", column, whole.get("sort"))))
@@ -164,10 +156,7 @@ def select_columns(listed: list[Item], query: Mapping[str, str]) -> list[Item]:
 
 
 def paginate_items(listed: list[Item], query: Mapping[str, str]) -> Item:
-    """Filter a list by the query's `name` parameter, and return the requested page in RabbitMQ's format.
-
-    Raises BadPageError if the page number or size is invalid.
-    """
+    """Filter by the query's `name`, and return the requested page in RabbitMQ's format. Raises BadPageError."""
     number, size = _parse_int_param(query, "page", 1), _parse_int_param(query, "page_size", _USUAL_A_PAGE)
     if not 1 <= size <= _MOST_A_PAGE:
         raise BadPageError("page_size must be greater than 0 and less than or equal to 500")

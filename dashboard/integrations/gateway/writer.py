@@ -63,10 +63,7 @@ class WriteHandler:
     allows_message_loss: bool
 
     def write(self, route: Route, names: Mapping[str, str], segments: list[str], body: bytes) -> HttpResponse:
-        """Forward a write request to the broker, and record it in the audit log.
-
-        Can raise Http404, RefusedError, ActionRefusedError or BrokerError.
-        """
+        """Forward and audit a request. Raises Http404, RefusedError, ActionRefusedError or BrokerError."""
         vhost, path_names = names.get("vhost", ""), names
         if route.needs is RouteRequirement.CLOSE and "name" in names:
             vhost = self._fetch_connection_vhost(names["name"])
@@ -145,10 +142,7 @@ class WriteHandler:
     def _handle_get_messages_request(
         self, route: Route, names: Mapping[str, str], fields: Mapping[str, Any]
     ) -> HttpResponse | None:
-        """Handle the management API's "get messages" request.
-
-        Return None if the caller can forward it to the broker, because it consumes messages and nothing is masked.
-        """
+        """Return None if the caller can forward the request, because it consumes messages and nothing is masked."""
         vhost, queue = names["vhost"], names["name"]
         count = _parse_count(fields)
         reason = self.request.headers.get(REVEAL_HEADER, "")
@@ -259,11 +253,7 @@ def _parse_limit(value: object) -> int | None:
 
 
 def parse_json_body(body: bytes, *, required: bool) -> dict[str, Any]:
-    """Parse a JSON request body into a dict.
-
-    If the JSON is invalid, return an empty dict, or raise ActionRefusedError if `required` is true. Pass
-    `required=True` if the body is needed for auditing or permission checks.
-    """
+    """Invalid JSON gives {}, or ActionRefusedError if the body is `required` for auditing or permission checks."""
     if not body.strip():
         return {}
     try:
@@ -276,10 +266,7 @@ def parse_json_body(body: bytes, *, required: bool) -> dict[str, Any]:
 
 
 def read_uploaded_json_file(request: HttpRequest, body: bytes) -> bytes:
-    """Return the content of the JSON file uploaded in a multipart request, encoded as UTF-8.
-
-    Raises ActionRefusedError if the file is missing or invalid.
-    """
+    """Return a multipart request's file as UTF-8. Raises ActionRefusedError if the file is missing or invalid."""
     try:
         _, files = request.parse_file_upload({**request.META, "CONTENT_LENGTH": len(body)}, BytesIO(body))
     except (MultiPartParserError, SuspiciousOperation) as error:

@@ -29,10 +29,7 @@ class ToolCallError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """The user on whose behalf an MCP tool runs.
-
-    `origin` is Warren's base URL, which is used to build links.
-    """
+    """The user on whose behalf an MCP tool runs. `origin` is Warren's base URL, for links."""
 
     rights: Rights
     token: str
@@ -45,10 +42,7 @@ class Caller:
     token_lifetime: timedelta | None = None
 
     def reload(self) -> Caller:
-        """Return a copy of this caller with freshly loaded permissions.
-
-        Raises ToolCallError if the caller's API token is no longer valid.
-        """
+        """Return a copy with the current permissions. Raises ToolCallError if the API token is no longer valid."""
         if self.token_lifetime is not None:
             tokens.extend_token_expiry(self.token, self.token_lifetime)
         user = tokens.authenticate_token(self.token)
@@ -62,7 +56,6 @@ class Caller:
         return Actor(self.rights, ActionSource.API, self.rights.username, self.address or None)
 
     def build_url(self, path: str) -> str:
-        """Return a page's absolute URL."""
         return f"{self.origin}{path}"
 
     def get_broker(self, name: str) -> Broker:
@@ -115,7 +108,6 @@ CALLER: ContextVar[Caller] = ContextVar("warren_asker")
 
 
 def build_queue_api_path(broker: Broker, vhost: str, name: str) -> str:
-    """Return a queue's path in the REST API."""
     return f"/brokers/{broker.pk}/queues/{quote(vhost, safe='')}/{quote(name, safe='')}"
 
 

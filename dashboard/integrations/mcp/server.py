@@ -31,7 +31,6 @@ _INSTRUCTIONS = (
 
 @cache
 def get_mcp_server() -> MCPServer[Any]:
-    """Return the shared MCP server, with all tools registered."""
     mcp: MCPServer[Any] = MCPServer("warren", title="Warren", instructions=_INSTRUCTIONS, log_level="WARNING")
     for tool in TOOLS:
         # Clients run read-only tools without asking. A peek marks messages as redelivered, and may archive some.
@@ -86,10 +85,7 @@ async def _send_unauthorized(send: Send) -> None:
 
 
 def _wrap_in_thread[**P](tool: Callable[P, str]) -> Callable[P, Awaitable[str]]:
-    """Wrap an MCP tool so that it runs in a thread, where it can query the database.
-
-    The wrapper also converts ToolCallError to MCP's ToolError, so that the AI assistant sees the error message.
-    """
+    """Run a tool in a thread, where it can query the database. The assistant sees a ToolCallError's message."""
 
     def run_tool(*args: P.args, **kwargs: P.kwargs) -> str:
         try:

@@ -153,10 +153,7 @@ ACTING: Final[tuple[Callable[..., str], ...]] = (purge_queue, replay_messages)
 
 
 def _authorize_write(broker: str, vhost: str) -> tuple[Caller, Broker]:
-    """Check that the caller may make changes through MCP, and return the caller and the broker.
-
-    Raises ToolCallError if the token doesn't allow changes or the user can't see the vhost.
-    """
+    """Raises ToolCallError if the token doesn't allow changes or the user can't see the vhost."""
     asker = CALLER.get()
     if not asker.may_act:
         raise ToolCallError(_SWITCHED_OFF)

@@ -54,11 +54,7 @@ _SUFFIXES = {
 
 @dataclass(frozen=True, slots=True)
 class SeriesLimits:
-    """Per-broker limits on the export to Prometheus.
-
-    - `queues`: how many of the worst-ranked queues to export for each ranking, such as consumer lag.
-    - `vhosts`: the maximum number of vhosts to export.
-    """
+    """Per-broker limits. `queues` is the number of worst queues for each ranking, such as consumer lag."""
 
     queues: int
     vhosts: int
@@ -71,7 +67,6 @@ class _MetricFamilies:
     by_name: dict[str, GaugeMetricFamily] = field(default_factory=dict)
 
     def add_sample(self, kind: Kind, measure: MetricDefinition, labels: Mapping[str, str], value: float) -> None:
-        """Add a sample to a Prometheus metric, unless the value is NaN."""
         if math.isnan(value):
             return
         name = build_prometheus_metric_name(kind, measure)
@@ -83,10 +78,7 @@ class _MetricFamilies:
 
 
 class BrokerMetricsCollector(Collector):
-    """A Prometheus collector for the current metrics of all brokers.
-
-    It runs one or two database queries per broker.
-    """
+    """Collects the current metrics of all brokers, with one or two database queries per broker."""
 
     def __init__(self, now_ms: int, bounds: SeriesLimits, selection: QueueSelection | None = None) -> None:
         self.now_ms = now_ms
@@ -193,10 +185,7 @@ def find_indices_of_unhealthiest_queues(snapshot: LatestSnapshot, most: int) -> 
 def find_indices_of_largest_values(
     values: NDArray[np.float64], count: int, *, then: NDArray[np.float64] | None = None, unknown_too: bool = False
 ) -> NDArray[np.intp]:
-    """Return the indices of the `count` largest values, largest first.
-
-    Equal values are ordered by the optional second array (largest first), and otherwise by index.
-    """
+    """Return `count` indices, largest value first. Ties are ordered by `then` (largest first), and then by index."""
     places = np.arange(len(values)) if unknown_too else np.flatnonzero(~np.isnan(values))
     least = np.where(np.isnan(values), -np.inf, values)
     second = np.zeros(len(values)) if then is None else np.where(np.isnan(then), -np.inf, then)

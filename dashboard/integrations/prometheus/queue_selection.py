@@ -14,11 +14,7 @@ from brokers.metrics.series.metrics import Kind
 
 @dataclass(frozen=True, slots=True)
 class QueueSelection:
-    """Wildcard patterns that select which queues to export to Prometheus.
-
-    A queue is selected if its broker, vhost and name each match one of the corresponding patterns. A field with no
-    patterns is ignored.
-    """
+    """A queue's broker, vhost and name must each match one of their wildcard patterns, unless there are none."""
 
     brokers: tuple[str, ...] = ()
     vhosts: tuple[str, ...] = ()
@@ -32,10 +28,7 @@ class QueueSelection:
         return bool(self.brokers or self.vhosts or self.queues)
 
     def find_matching_row_indexes(self, broker: str, snapshot: LatestSnapshot) -> list[int]:
-        """Return the row numbers of the selected queues in the snapshot.
-
-        The rows are sorted by vhost and name, so that the same queues are kept each time the caller truncates the list.
-        """
+        """Sort the rows by vhost and name, so that the same queues are kept each time the caller truncates the list."""
         if not self or not _compile_patterns(self.brokers)(broker):
             return []
         in_vhost, has_name = cache(_compile_patterns(self.vhosts)), _compile_patterns(self.queues)

@@ -156,10 +156,7 @@ class HealthMetricsCollector(Collector):
         yield from (age, failures, cadence, answering, share, cpu, row, wire, objects)
 
     def _collect_history_metrics(self, brokers: list[Broker]) -> Iterator[Metric]:
-        """Yield metrics on the size of the stored history and how far its compaction is behind.
-
-        This runs two database queries.
-        """
+        """Yield the size of the stored history and its compaction lag, with two database queries."""
         waiting = GaugeMetricFamily(
             "warren_history_snapshots", "Snapshots not yet compacted into blocks.", labels=["broker"]
         )
