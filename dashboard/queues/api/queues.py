@@ -16,6 +16,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.slots import KnownObject
 from brokers.status.outcomes import Outcomes, get_queue_outcomes
+from brokers.status.streams import load_stream_summary
 from brokers.status.text.work import get_queue_work
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
@@ -33,7 +34,7 @@ from dashboard.core.api.schemas import Moment, StrictSchema, build_json_response
 from dashboard.messages.actions.dead_letter_override import override_dead_letter_queue_detection
 from dashboard.queues.api.super_streams import StreamConsumerLag, SuperStreamItem, serialize_super_stream
 from dashboard.queues.lists.listing import QUEUES
-from dashboard.queues.queries.stream_readers import list_stopped_readers, load_stream_readers, redact_client_address
+from dashboard.queues.queries.stream_readers import list_stopped_readers, redact_client_address
 
 router = Router(tags=["queues"])
 _FIGURES = tuple(
@@ -251,7 +252,8 @@ def get_super_stream(request: HttpRequest, broker_id: int, vhost: str, name: str
 
 
 def _serialize_stream_readers(facts: VisibleBrokerState, queue: KnownObject) -> StreamReaders:
-    reading, readers = load_stream_readers(facts.id, queue.vhost, queue.name)
+    reading = load_stream_summary(facts.id)
+    readers = reading.filter_by_stream(queue.vhost, queue.name)
     if not facts.sees_all_vhosts:
         readers = tuple(redact_client_address(reader) for reader in readers)
     fields = StreamReader.model_fields

@@ -88,15 +88,10 @@ class QueuePage:
         """The rows of the Message outcomes card. Messages don't leave a stream, so it has none."""
         return {} if self.queue.gone_ms or self.queue.detail.type == "stream" else OUTCOME_LABELS
 
-    @property
-    def stale(self) -> bool:
-        """Whether the queue's metrics are out of date."""
-        return self.queue.stale
-
     def build_live_view(self, points: dict[str, ChartPoints], markers: tuple[Event, ...]) -> View:
         cells = self.cells | build_marker_version_cells(markers)
         at_ms = self.facts.at_ms or 0
-        return View(cells=cells, charts=points, at_ms=at_ms, shape=self.static_content_hash, is_stale=self.stale)
+        return View(cells=cells, charts=points, at_ms=at_ms, shape=self.static_content_hash, is_stale=self.queue.stale)
 
     @property
     def static_content_hash(self) -> str:

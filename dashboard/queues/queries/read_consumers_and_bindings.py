@@ -23,12 +23,11 @@ from brokers.rabbitmq.management.streams import StreamPublisher
 from brokers.rabbitmq.management.structs import Binding, Consumer, Policy, Queue
 from brokers.registry.connections import get_http_clients as clients_of
 from brokers.registry.credentials import DecryptionError
-from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import ReadCache
 from brokers.status.text.work import get_queue_work
 from dashboard.common.metrics.facts import get_brokers
-from dashboard.common.queues.definition import SettingRow, build_setting_rows, format_arguments
+from dashboard.common.queues.definition import format_arguments
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.connections.queries.handles import hash_connection_name
 from dashboard.queues.queries.consumer_rows import (
@@ -153,11 +152,6 @@ def _keep_reported_stuck_flags(rows: tuple[ConsumerRow, ...], queue: VisibleQueu
 
 def _add_opaque_connection_id(row: ConsumerRow) -> ConsumerRow:
     return replace(row, handle=hash_connection_name(row.connection)) if row.connection else row
-
-
-def build_effective_settings(answer: FetchedQueueDetails, detail: QueueDetail, version: str) -> tuple[SettingRow, ...]:
-    """Return the queue's settings and their sources, using the policies that could be fetched."""
-    return build_setting_rows(detail, version, answer.policy, answer.operator_policy)
 
 
 def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails:

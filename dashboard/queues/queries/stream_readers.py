@@ -58,14 +58,6 @@ class ReaderTable:
     why: str = ""
 
 
-def load_stream_readers(
-    broker_id: int, vhost: str, stream: str
-) -> tuple[StreamReaderSummary, tuple[StreamReader, ...]]:
-    """Return the stored data about all stream consumers on a broker, and the consumers of one stream."""
-    stream_readers = load_stream_summary(broker_id)
-    return stream_readers, stream_readers.filter_by_stream(vhost, stream)
-
-
 def list_stopped_readers(snapshot: LatestSnapshot | None, summary: StreamReaderSummary, slot: int) -> list[ReaderLag]:
     row = snapshot.table(Kind.QUEUE).find_row(slot) if snapshot else None
     lags = list_reader_lags(snapshot, summary, [row]) if snapshot and row is not None else []
@@ -76,9 +68,10 @@ def build_reader_table(
     broker_id: int, vhost: str, stream: str, zone: dt.tzinfo, *, sees_all_vhosts: bool
 ) -> ReaderTable:
     """Return the table of a stream's consumers. Client addresses are included only if `sees_all_vhosts` is true."""
-    of_all, readers = load_stream_readers(broker_id, vhost, stream)
+    of_all = load_stream_summary(broker_id)
     if of_all.at_ms is None:
         return ReaderTable(why=of_all.why or "Waiting for data from the broker.")
+    readers = of_all.filter_by_stream(vhost, stream)
     listed = [reader if sees_all_vhosts else redact_client_address(reader) for reader in readers[:READERS_SHOWN]]
     return ReaderTable(
         groups=tuple(

@@ -229,7 +229,6 @@ def _render_messages_tab(
         "reading_url": _build_queue_page_url("pages:reading", broker, queue),
         "whole_url": _build_queue_page_url("pages:download_message", broker, queue),
         "replay_url": reverse("pages:replay_selection", args=[broker.pk]),
-        "may_purge": get_request_rights(request).has_permission(Permission.PURGE, broker.pk, queue.vhost, queue.name),
         "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
         "replay_off": replay_off,
         "protocol_question": describe_protocol_question(broker.pk, queue.vhost, queue.name),

@@ -22,7 +22,7 @@ from dashboard.charts.queries.deferred_markers import serialize_markers
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.common.queues.definition import build_definition_rows
+from dashboard.common.queues.definition import build_definition_rows, build_setting_rows
 from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.connections import actions as clients
@@ -41,7 +41,6 @@ from dashboard.queues.queries.page import build_queue_page
 from dashboard.queues.queries.publishers import list_possible_publishers
 from dashboard.queues.queries.read_consumers_and_bindings import (
     FetchedQueueDetails,
-    build_effective_settings,
     fetch_queue_details,
     redact_queue_details_for_user,
 )
@@ -148,7 +147,7 @@ def queue_settings_tab(request: HttpRequest, broker_id: int) -> HttpResponse:
         "definition": build_definition_rows(
             detail, sees_all_vhosts=facts.sees_all_vhosts, why="Not reported by RabbitMQ.", nodes=nodes
         ),
-        "settings": build_effective_settings(asked, detail, facts.version.split(" ")[0]),
+        "settings": build_setting_rows(detail, facts.version.split(" ")[0], asked.policy, asked.operator_policy),
     }
     return render(request, "queues/settings.html", context)
 
