@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from urllib.parse import urlencode
 
+from django.utils.crypto import constant_time_compare
+
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.detection.analysis.snapshot import is_reported_as_stuck
@@ -152,6 +154,12 @@ def _keep_reported_stuck_flags(rows: tuple[ConsumerRow, ...], queue: VisibleQueu
 
 def _add_opaque_connection_id(row: ConsumerRow) -> ConsumerRow:
     return replace(row, handle=hash_connection_name(row.connection)) if row.connection else row
+
+
+def find_connection_by_opaque_id(handle: str, consumers: Iterable[ConsumerRow]) -> str:
+    """Return the name of the consumer's connection that has this opaque ID, or "" if there is none."""
+    names = (row.connection for row in consumers if row.connection)
+    return next((name for name in names if constant_time_compare(hash_connection_name(name), handle)), "")
 
 
 def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails:

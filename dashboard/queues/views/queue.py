@@ -36,12 +36,12 @@ from dashboard.queues.queries.charts import (
     select_queue_charts,
 )
 from dashboard.queues.queries.dead_letter_queues import find_dead_letter_queues
-from dashboard.queues.queries.handles import find_connection_by_opaque_id
 from dashboard.queues.queries.page import build_queue_page
 from dashboard.queues.queries.publishers import list_possible_publishers
 from dashboard.queues.queries.read_consumers_and_bindings import (
     FetchedQueueDetails,
     fetch_queue_details,
+    find_connection_by_opaque_id,
     redact_queue_details_for_user,
 )
 from dashboard.queues.queries.similar_queues import suggest_similar_queues
