@@ -7,6 +7,7 @@ from brokers.core.text.wording import format_quantity
 from dashboard.common.lists.selection import Selection
 from dashboard.common.queues.arrays import QueueRows
 from dashboard.queues.lists.query import QueuesQuery
+from dashboard.queues.lists.select import build_quick_filter_masks
 
 
 def summarize_matching_queues(rows: QueueRows, selection: Selection, query: QueuesQuery, where: str) -> str:
@@ -47,16 +48,10 @@ def describe_backlogs(rows: QueueRows, selection: Selection) -> str:
     """
     fresh = rows.get_boolean_column("fresh")[selection.ordered]
     counted = selection.ordered[fresh] if fresh.any() else selection.ordered
-    no_work = (
-        rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__)
-        | rows.get_boolean_column("dead")
-        | rows.get_boolean_column("named")
-        | rows.get_boolean_column("waits")
-    )
-    counted = counted[~no_work[counted]]
-    waits = rows.get_metric("ready")[counted] > 0
-    lonely = int((waits & (rows.get_metric("consumers")[counted] == 0)).sum())
-    backlog = int(waits.sum())
+    quick = build_quick_filter_masks(rows)
+    has_work = quick["backlog"] & ~quick["dlq"] & ~rows.get_boolean_column("waits")
+    backlog = int(has_work[counted].sum())
+    lonely = int(quick["lacks_consumer"][counted].sum())
     if not backlog:
         return ""
     has = "queue has" if backlog == 1 else "queues have"
