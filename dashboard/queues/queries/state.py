@@ -26,7 +26,7 @@ from dashboard.common.queues.verdicts import FOUND_STATES
 EVIDENCE_MS = 300_000
 EVIDENCE_METRICS = ("ready",)
 _MOST_DESCRIPTIONS = 1_000
-_descriptions: dict[str, tuple[str, str, str]] = {}
+_descriptions: dict[str, str] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,10 +116,11 @@ def summarize_queue_state(
         return QueueStateSummary(*broken, evidence, State.MINORITY if detail.state == "minority" else State.DOWN)
     if math.isnan(judged.signs.ready):
         return QueueStateSummary("unknown", *_explain_why_metrics_are_missing(around), evidence)
-    icon, word, description = _get_description(detail, around, judged)
+    badge = STATE_BADGES[judged.state]
+    description = _get_description(detail, around, judged)
     # The start time is known only for consumer states.
-    lasts = f"{word} {around.lasts}." if around.lasts and judged.state not in FOUND_STATES else ""
-    return QueueStateSummary(icon, word, description, f"{lasts} {evidence}".strip(), judged.state)
+    lasts = f"{badge.word} {around.lasts}." if around.lasts and judged.state not in FOUND_STATES else ""
+    return QueueStateSummary(badge.icon, badge.word, description, f"{lasts} {evidence}".strip(), judged.state)
 
 
 def _summarize_deleted_or_stale_queue(around: QueueContext) -> QueueStateSummary | None:
@@ -153,7 +154,7 @@ def _explain_why_metrics_are_missing(around: QueueContext) -> tuple[str, str]:
     return "Unknown", around.no_figures or f"{around.broker} is not reporting metrics for this queue."
 
 
-def _get_description(detail: QueueDetail, around: QueueContext, judged: StateWithMetrics) -> tuple[str, str, str]:
+def _get_description(detail: QueueDetail, around: QueueContext, judged: StateWithMetrics) -> str:
     """The text is built again only if its inputs have changed. As text, NaN equals NaN."""
     key = repr((detail, judged, around.full, around.failure, around.collected))
     if (description := _descriptions.get(key)) is None:
@@ -163,18 +164,16 @@ def _get_description(detail: QueueDetail, around: QueueContext, judged: StateWit
     return description
 
 
-def _describe_running_queue(
-    detail: QueueDetail, around: QueueContext, judged: StateWithMetrics
-) -> tuple[str, str, str]:
+def _describe_running_queue(detail: QueueDetail, around: QueueContext, judged: StateWithMetrics) -> str:
     signs, badge = judged.signs, STATE_BADGES[judged.state]
     if detail.is_dead_letter_queue and judged.state in {State.HOLDING, State.OK, State.NEW, State.IDLE}:
-        return badge.icon, badge.word, f"{_describe_dead_letter_queue(detail, signs, around)} {around.full}".strip()
+        return f"{_describe_dead_letter_queue(detail, signs, around)} {around.full}".strip()
     if judged.state in FOUND_STATES:
-        return badge.icon, badge.word, around.failure or badge.says
+        return around.failure or badge.says
     if judged.state is State.PAUSED:
-        return badge.icon, badge.word, f"{format_quantity(signs.ready, 'message')} ready. {badge.says}"
+        return f"{format_quantity(signs.ready, 'message')} ready. {badge.says}"
     if judged.state is State.WAITING:
-        return badge.icon, badge.word, f"{_describe_delayed_messages(detail, signs)} {around.full}".strip()
+        return f"{_describe_delayed_messages(detail, signs)} {around.full}".strip()
     named = judged.named
     if math.isnan(named) and judged.state is State.STOPPED:
         named = float(ConsumerState.STOPPED)
@@ -183,7 +182,7 @@ def _describe_running_queue(
     description = explain_consumer_state(named, signs, detail, around.full)
     if judged.state is State.FLOW:
         description = f"{badge.says} {description}"
-    return badge.icon, badge.word, description
+    return description
 
 
 def _describe_delayed_messages(detail: QueueDetail, signs: ConsumerStateMetrics) -> str:
