@@ -1,7 +1,6 @@
 """The stacked charts on a queue's page."""
 
 from collections.abc import Mapping, Sequence
-from urllib.parse import urlencode
 
 import msgspec
 from django.urls import reverse
@@ -70,8 +69,8 @@ def build_queue_charts(
     queue, broker_id = page.queue, page.facts.id
     target = build_queue_chart_target(queue, figures)
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(broker_id))
-    query = urlencode({"vhost": queue.vhost, "name": queue.name})
-    points_url, charts_url = f"{reverse('pages:queue_points', args=[broker_id])}?{query}", reverse("pages:charts")
+    points_url = reverse("pages:queue_points", args=[broker_id], query={"vhost": queue.vhost, "name": queue.name})
+    charts_url = reverse("pages:charts")
     cadence_ms = int(queue.facts.cadence_s * 1000)
     points, window, says = read_chart_points(target, figures, window, cadence_ms)
     alerts = list_firing_alerts(queue, page.status)

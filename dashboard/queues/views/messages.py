@@ -5,7 +5,6 @@ The queue is read only when a user asks for it, and peeked messages are not stor
 
 from functools import partial
 from http import HTTPStatus
-from urllib.parse import urlencode
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
@@ -259,7 +258,7 @@ def _build_current_page_url(request: HttpRequest, broker: Broker, queue: Visible
 
 
 def _build_queue_page_url(name: str, broker: Broker, queue: VisibleQueue) -> str:
-    return f"{reverse(name, args=[broker.pk])}?{urlencode({'vhost': queue.vhost, 'name': queue.name})}"
+    return reverse(name, args=[broker.pk], query={"vhost": queue.vhost, "name": queue.name})
 
 
 urlpatterns: list[URLPattern] = [

@@ -1,7 +1,6 @@
 """Provides the icon, label and link with which each kind of action appears on the timeline and in charts."""
 
 from typing import Final
-from urllib.parse import urlencode
 
 from django.urls import reverse
 
@@ -51,5 +50,5 @@ def get_changed_object_url(broker_id: int, vhost: str, action: str, name: str) -
         return build_exchange_url(broker_id, vhost, name)
     if area in {"policy", "operator_policy"}:
         params = {"vhost": vhost, "name": name} | ({"kind": "operator"} if area != "policy" else {})
-        return f"{reverse('pages:policy', args=[broker_id])}?{urlencode(params)}"
+        return reverse("pages:policy", args=[broker_id], query=params)
     return ""

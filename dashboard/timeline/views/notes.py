@@ -31,7 +31,7 @@ def remove_note(request: HttpRequest, note_id: int) -> HttpResponse:
 
 def build_chart_url(query: QueryDict) -> str:
     """Return the URL of the Charts page with the given query string."""
-    return f"{reverse('pages:charts')}?{query.urlencode()}" if query else reverse("pages:charts")
+    return reverse("pages:charts", query=query)
 
 
 urlpatterns: list[URLPattern] = [path("charts/notes/<id:note_id>/remove", remove_note, name="charts_note_remove")]
