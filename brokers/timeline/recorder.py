@@ -127,9 +127,8 @@ def _group_similar_changes(findings: Iterable[DetectedChange]) -> Iterator[Detec
         if first.client:
             yield replace(first, objects=objects, detail=f"{listed} · {first.detail}")
         elif len(group) > _LISTED and first.action in _SUMMARIES:
-            yield DetectedChange(
-                first.vhost, first.action, _SUMMARIES[first.action].format(f"{len(group):,}"), objects, listed
-            )
+            title = _SUMMARIES[first.action].format(f"{len(group):,}")
+            yield DetectedChange(first.vhost, first.action, title, objects, listed)
         else:
             yield from group
 

@@ -102,9 +102,8 @@ def read_live_overview_points(page: Overview, time_range: str, now_ms: int) -> d
     """Return the data points for live updates of the Overview charts, or {} if `time_range` is empty."""
     if not time_range:
         return {}
-    return _read_chart_data(
-        page.counted, page.top, _parse_time_window(page.counted, {"range": time_range}, now_ms)
-    ).by_chart
+    window = _parse_time_window(page.counted, {"range": time_range}, now_ms)
+    return _read_chart_data(page.counted, page.top, window).by_chart
 
 
 def _get_longest_poll_interval_ms(all_facts: Sequence[VisibleBrokerState]) -> int:
@@ -134,9 +133,8 @@ def _read_chart_data(all_facts: Sequence[VisibleBrokerState], top: TopQueues, wi
     columns: dict[str, dict[str, NDArray[np.float64]]] = {"depth": {}, "lag": {}, "confirms": {}}
     targets: dict[str, dict[str, tuple[ChartTarget, ...]]] = {chart: {} for chart in columns}
     for ((chart, line), subject), one in zip(queues.items(), series, strict=False):
-        columns[chart][line] = align_to_grid(one.times_ms, at_ms, window.step_ms).resample(
-            one.values[subject.metrics[0]]
-        )
+        alignment = align_to_grid(one.times_ms, at_ms, window.step_ms)
+        columns[chart][line] = alignment.resample(one.values[subject.metrics[0]])
         targets[chart][line] = (subject,)
     for name in list_confirm_metrics(all_facts):
         columns["confirms"][name] = sum_broker_series(series[len(queues) :], name, at_ms, window.step_ms)

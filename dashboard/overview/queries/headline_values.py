@@ -26,11 +26,9 @@ def build_headline_metric_cells(all_facts: Sequence[VisibleBrokerState], top: To
     fresh = [facts for facts in all_facts if facts.has_fresh_data]
     stale = [facts.name for facts in all_facts if not facts.has_fresh_data]
     without = f", excluding {_name_brokers(stale)}" if fresh and stale else ""
-    why = (
-        cell_builders.explain_missing_data(all_facts[0])
-        if len(all_facts) == 1
-        else "The brokers have not reported this value."
-    )
+    why = "The brokers have not reported this value."
+    if len(all_facts) == 1:
+        why = cell_builders.explain_missing_data(all_facts[0])
     cells = {
         **_build_ready_message_total_cells(top, why),
         **_build_lag_cells(top, why),
@@ -39,11 +37,9 @@ def build_headline_metric_cells(all_facts: Sequence[VisibleBrokerState], top: To
     cells["page.confirms.note"] = Cell(text=f"All publishers{without}")
     for chart, queues, candidates in (("depth", top.depth, top.all_depths), ("lag", top.lag, top.all_lags)):
         total = sum(len(one.rows) for one in candidates)
-        note = (
-            f"Top {len(queues)} of {formats.format_queue_count(total)}"
-            if total > len(queues)
-            else formats.format_queue_count(total)
-        )
+        note = formats.format_queue_count(total)
+        if total > len(queues):
+            note = f"Top {len(queues)} of {note}"
         cells[f"page.{chart}.note"] = Cell(text=f"{note}{without}" if candidates else "")
         for place, queue in enumerate(queues):
             cells[f"page.{chart}.q{place}.name"] = _build_queue_name_cell(
@@ -83,14 +79,11 @@ def _build_ready_message_total_cells(top: TopQueues, why: str) -> Cells:
 
 
 def _build_lag_cells(top: TopQueues, why: str) -> Cells:
-    known = [one for one in _filter_brokers_with_current_data(top.all_lags) if not np.isnan(one.values).all()]
+    fresh = _filter_brokers_with_current_data(top.all_lags)
+    known = [one for one in fresh if not np.isnan(one.values).all()]
     worst = max(known, key=lambda one: float(np.nanmax(one.values)), default=None)
     if worst is None:
-        lag = build_lag_cell(
-            math.nan,
-            math.nan,
-            "No queue is reporting consumer lag." if _filter_brokers_with_current_data(top.all_lags) else why,
-        )
+        lag = build_lag_cell(math.nan, math.nan, "No queue is reporting consumer lag." if fresh else why)
     else:
         lag = _build_queue_lag_cell(TopQueue(worst.facts, worst.snapshot, int(worst.rows[np.nanargmax(worst.values)])))
     return {"page.lag": lag, "page.lag.detail": Cell(text="age of the oldest message")}
@@ -148,23 +141,18 @@ def _build_queue_name_cell(queue: TopQueue, charted: Sequence[TopQueue], *, seve
 
 
 def _get_queue_metric(queue: TopQueue, metric: str) -> float:
-    return (
-        float(queue.snapshot.table(Kind.QUEUE).get_metric_values(metric)[queue.row])
-        if queue.facts.has_fresh_data
-        else math.nan
-    )
+    if not queue.facts.has_fresh_data:
+        return math.nan
+    return float(queue.snapshot.table(Kind.QUEUE).get_metric_values(metric)[queue.row])
 
 
 def _build_queue_depth_cell(queue: TopQueue) -> Cell:
-    return cell_builders.build_count_cell(
-        _get_queue_metric(queue, DEPTH), cell_builders.explain_missing_data(queue.facts)
-    )
+    why = cell_builders.explain_missing_data(queue.facts)
+    return cell_builders.build_count_cell(_get_queue_metric(queue, DEPTH), why)
 
 
 def _build_queue_lag_cell(queue: TopQueue) -> Cell:
-    why = (
-        "This queue is not reporting consumer lag."
-        if queue.facts.has_fresh_data
-        else cell_builders.explain_missing_data(queue.facts)
-    )
+    why = "This queue is not reporting consumer lag."
+    if not queue.facts.has_fresh_data:
+        why = cell_builders.explain_missing_data(queue.facts)
     return build_lag_cell(_get_queue_metric(queue, LAG), _get_queue_metric(queue, "lag_source"), why)

@@ -141,9 +141,8 @@ def build_live_overview_numbers(rights: Rights, broker_id: int | None, vhost: st
 
 def _read_activity(rights: Rights, target: TimelineTarget, now_ms: int) -> tuple[Event, ...]:
     until_ms = max(now_ms, clock.now_ms())
-    return read_timeline(
-        rights, target, limit=RECENT_EVENTS, categories=NOTABLE, until_ms=until_ms, open_alerts=False
-    ).events
+    page = read_timeline(rights, target, limit=RECENT_EVENTS, categories=NOTABLE, until_ms=until_ms, open_alerts=False)
+    return page.events
 
 
 def list_brokers_for_totals(problems: OpenProblems, vhost: str) -> tuple[VisibleBrokerState, ...]:

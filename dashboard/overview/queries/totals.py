@@ -91,10 +91,8 @@ def build_live_totals(all_facts: Sequence[VisibleBrokerState], zone: dt.tzinfo) 
     connections = sum_broker_totals(seen_whole, "connections")
     cells["page.connections"] = cell_builders.build_count_cell(connections, explain_unknown_sum("connections"))
     cells["page.connections.spark"] = _build_unfilled_sparkline(sum_sparklines(seen_whole, "connections"))
-    open_rate, closed = (
-        sum_broker_totals(seen_whole, "connection_open_rate"),
-        sum_broker_totals(seen_whole, "connection_close_rate"),
-    )
+    open_rate = sum_broker_totals(seen_whole, "connection_open_rate")
+    closed = sum_broker_totals(seen_whole, "connection_close_rate")
     cells["page.connections.detail"] = Cell(text=describe_connection_churn(open_rate, closed))
     return cells
 
@@ -148,21 +146,18 @@ def describe_backlog_trend(a_minute: float) -> str:
     """Return a caption such as `backlog +1,204 per minute`."""
     if math.isnan(a_minute):
         return ""
-    return (
-        "backlog steady"
-        if abs(a_minute) < 0.5
-        else f"backlog {formats.format_signed_change(round(a_minute))} per minute"
-    )
+    if abs(a_minute) < 0.5:
+        return "backlog steady"
+    return f"backlog {formats.format_signed_change(round(a_minute))} per minute"
 
 
 def describe_connection_churn(open_rate: float, closed: float) -> str:
     """Describe how many connections open and close per minute, given rates per second."""
     if math.isnan(open_rate) or math.isnan(closed):
         return ""
-    return (
-        f"{formats.format_count(round(open_rate * 60))} opened, {formats.format_count(round(closed * 60))} closed per "
-        "minute"
-    )
+    opens = formats.format_count(round(open_rate * 60))
+    closes = formats.format_count(round(closed * 60))
+    return f"{opens} opened, {closes} closed per minute"
 
 
 def describe_peak_in_last_hour(

@@ -223,10 +223,9 @@ def override_dead_letter_detection(
     request: HttpRequest, broker_id: int, vhost: str, name: str, body: DeadLetterDetection
 ) -> DeadLetterDetection:
     """Mark a queue as a dead-letter queue or as an ordinary queue. Requires the operator role on the vhost."""
-    broker = get_broker_or_404(get_api_rights(request), broker_id)
-    queue = find_queue(
-        get_api_rights(request), broker_id, decode_path_segment(vhost), decode_path_segment(name), clock.now_ms()
-    )
+    rights = get_api_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    queue = find_queue(rights, broker_id, decode_path_segment(vhost), decode_path_segment(name), clock.now_ms())
     if queue is None:
         raise Http404(f"Queue not found on {broker.name}, or you don't have access to it.")
     override_dead_letter_queue_detection(

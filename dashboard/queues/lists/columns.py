@@ -90,9 +90,8 @@ def _render_lag_cell(line: QueueRowData) -> Cell:
 
 def _render_percent_cell(line: QueueRowData, name: str) -> Cell:
     value = line.get_metric(name)
-    return cell_builders.build_percent_cell(
-        value, _explain_why_percentage_is_unknown(name, line) if np.isnan(value) else ""
-    )
+    why = _explain_why_percentage_is_unknown(name, line) if np.isnan(value) else ""
+    return cell_builders.build_percent_cell(value, why)
 
 
 def _explain_why_percentage_is_unknown(name: str, line: QueueRowData) -> str:
@@ -132,12 +131,10 @@ def _build_rate_column(key: str, head: str, says: str, css: str, *, usual: bool 
 
     def render_cell(line: QueueRowData) -> Cell:
         if key == "publish" and line.get_metric(name) == 0 and line.detail.dead_letters_of:
-            return cell_builders.build_rate_cell(
-                np.nan, "RabbitMQ doesn’t count dead-lettered messages as published.", unit=False
-            )
-        return cell_builders.build_rate_cell(
-            line.get_metric(name), line.explain_why_metric_is_unknown(name), unit=False
-        )
+            why = "RabbitMQ doesn’t count dead-lettered messages as published."
+            return cell_builders.build_rate_cell(np.nan, why, unit=False)
+        why = line.explain_why_metric_is_unknown(name)
+        return cell_builders.build_rate_cell(line.get_metric(name), why, unit=False)
 
     return build_metric_column(
         key,

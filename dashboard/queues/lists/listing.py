@@ -59,11 +59,9 @@ class Queues(Listing[QueuesQuery, QueueRows, QueueRowData]):
         """Add a sparkline to each queue that shows its number of ready messages over the last hour."""
 
         def load_sparklines_for_last_hour(part: BrokerQueues, slots: NDArray[np.uint32], _: Indices) -> Floats:
-            return (
-                part.snapshot.build_sparklines(Kind.QUEUE, slots, "ready")
-                if part.snapshot
-                else np.empty((len(slots), 0))
-            )
+            if not part.snapshot:
+                return np.empty((len(slots), 0))
+            return part.snapshot.build_sparklines(Kind.QUEUE, slots, "ready")
 
         return add_sparkline_values(rows, lines, load_sparklines_for_last_hour)
 
@@ -121,11 +119,9 @@ class Queues(Listing[QueuesQuery, QueueRows, QueueRowData]):
         query: QueuesQuery,
     ) -> tuple[Mapping[str, Any], Cells]:
         """Return the broker's polling status for display, if the list covers a single broker."""
-        return (
-            run_query_once_per_batch(("polling", broker.id), lambda: _build_polling_status_context(broker, now_ms))
-            if broker
-            else ({}, {})
-        )
+        if broker is None:
+            return {}, {}
+        return run_query_once_per_batch(("polling", broker.id), lambda: _build_polling_status_context(broker, now_ms))
 
 
 def _build_polling_status_context(broker: VisibleBrokerState, now_ms: int) -> tuple[Mapping[str, Any], Cells]:

@@ -78,9 +78,8 @@ def build_quick_filter_masks(rows: QueueRows) -> dict[str, Flags]:
     A queue doesn't match if the metric that the filter tests is unknown.
     """
     messages = rows.get_boolean_column("dead") | rows.get_boolean_column("named")
-    backlog = (rows.get_metric("ready") > 0) & ~rows.get_text_column("type").build_mask_of_matching_rows(
-        "stream".__eq__
-    )
+    is_stream = rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__)
+    backlog = (rows.get_metric("ready") > 0) & ~is_stream
     alone = rows.get_metric("consumers") == 0
     return {
         "backlog": backlog,

@@ -17,11 +17,10 @@ def summarize_matching_queues(rows: QueueRows, selection: Selection, query: Queu
     queues.
     """
     matches = selection.ordered
-    number = formats.format_queue_count(
-        int(rows.get_text_column("vhost").build_mask_of_matching_rows(query.vhost.__eq__).sum())
-        if query.vhost
-        else len(rows)
-    )
+    total = len(rows)
+    if query.vhost:
+        total = int(rows.get_text_column("vhost").build_mask_of_matching_rows(query.vhost.__eq__).sum())
+    number = formats.format_queue_count(total)
     detail = f"{formats.format_count(len(matches))} of {number}" if query.has_filters else number
     detail += f" on {where}" if where else ""
     fresh = rows.get_boolean_column("fresh")[matches]

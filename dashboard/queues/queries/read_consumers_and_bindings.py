@@ -239,9 +239,8 @@ def _add_policy(answer: FetchedQueueDetails, management: Management, queue: Queu
 def _add_operator_policy(answer: FetchedQueueDetails, management: Management, queue: Queue) -> FetchedQueueDetails:
     if not queue.operator_policy:
         return answer
-    return replace(
-        answer, operator_policy=_find_policy(management.list_operator_policies(queue.vhost), queue.operator_policy)
-    )
+    policies = management.list_operator_policies(queue.vhost)
+    return replace(answer, operator_policy=_find_policy(policies, queue.operator_policy))
 
 
 def _add_channel_details(

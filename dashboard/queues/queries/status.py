@@ -141,12 +141,10 @@ def _collect_badge_inputs(queue: VisibleQueue, problems: Iterable[Problem], stuc
             lambda name: np.array([queue.get_metric(name)]), np.array([queue.detail.type == "stream"])
         )
     firing = [alert for problem in problems for alert in problem.alerts if not alert.is_pending]
+    ready = np.array([queue.get_metric("ready")])
+    lag = np.array([queue.get_metric("time_lag")])
     return BadgeInputs(
-        is_behind=bool(
-            flag_queues_with_old_backlog(
-                np.array([queue.get_metric("ready")]), np.array([queue.get_metric("time_lag")])
-            )[0]
-        ),
+        is_behind=bool(flag_queues_with_old_backlog(ready, lag)[0]),
         growth=queue.get_metric("growth"),
         verdict=queue.verdict,
         stuck=stuck_now or queue.verdict.stuck,
@@ -176,9 +174,8 @@ def _build_stalled_queue_status(
     line = StatusMessage(badge.icon, badge.tone, badge.word, "page.stuck.0")
     if len(stuck) != 1:
         return line, standing.description
-    return replace(
-        line, handle=stuck[0].handle
-    ), f"{formats.isolate_bidi_text(stuck[0].name)} {stuck[0].stuck_consumer_description}"
+    text = f"{formats.isolate_bidi_text(stuck[0].name)} {stuck[0].stuck_consumer_description}"
+    return replace(line, handle=stuck[0].handle), text
 
 
 def _build_stranded_status(queue: VisibleQueue) -> tuple[StatusMessage, str]:
@@ -188,9 +185,8 @@ def _build_stranded_status(queue: VisibleQueue) -> tuple[StatusMessage, str]:
 
 
 def _build_problem_status_message(row: ProblemRow) -> StatusMessage:
-    icon = {ProblemStatus.SILENCED: "silenced", ProblemStatus.PENDING: "queued"}.get(
-        row.problem.status, row.severity.value
-    )
+    icons = {ProblemStatus.SILENCED: "silenced", ProblemStatus.PENDING: "queued"}
+    icon = icons.get(row.problem.status, row.severity.value)
     return _link_status_to_problem(StatusMessage(icon, row.tone, row.title, row.detail_live_update_key), row)
 
 

@@ -57,10 +57,8 @@ def get_allowed_actions(request: HttpRequest, queue: VisibleQueue) -> dict[str, 
     can = {
         operation.name.replace(".", "_"): True for operation in operations if operation.is_supported_by(facts.version)
     }
-    is_stream, can_publish = (
-        detail.type == "stream",
-        rights.has_permission(Permission.REPLAY, facts.id, queue.vhost, queue.name),
-    )
+    is_stream = detail.type == "stream"
+    can_publish = rights.has_permission(Permission.REPLAY, facts.id, queue.vhost, queue.name)
     return can | {
         "see_access": is_operator,
         "peek": rights.has_role(Role.OPERATOR, facts.id, queue.vhost, queue.name),

@@ -239,11 +239,9 @@ def _render_messages_tab(
 
 def _get_permission_error(rights: Rights, permission: Permission, broker: Broker, vhost: str, queue: str) -> str:
     """Return the error message for a missing permission, or "" if the user has it."""
-    return (
-        ""
-        if rights.has_permission(permission, broker.pk, vhost, queue)
-        else describe_missing_permission(rights, permission, broker, vhost, queue)
-    )
+    if rights.has_permission(permission, broker.pk, vhost, queue):
+        return ""
+    return describe_missing_permission(rights, permission, broker, vhost, queue)
 
 
 def _should_show_messages_tab(request: HttpRequest, queue: VisibleQueue) -> bool:

@@ -180,12 +180,9 @@ def close_consumer_connection(request: HttpRequest, broker_id: int) -> HttpRespo
         return render(request, "queues/close.html", context)
     name = find_connection_by_opaque_id(handle, fetch_queue_details(queue).consumers or ())
     try:
-        messages.success(
-            request,
-            clients.close_client_connection(
-                get_request_actor(request), broker, queue.vhost, name, parse_posted_confirmation(request)
-            ),
-        )
+        actor = get_request_actor(request)
+        result = clients.close_client_connection(actor, broker, queue.vhost, name, parse_posted_confirmation(request))
+        messages.success(request, result)
     except ConfirmationRequiredError as error:
         return render_confirmation_page(request, error, back)
     except ActionRefusedError as error:
@@ -201,11 +198,8 @@ def queue_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
         target = TimelineTarget(broker_id, queue.vhost, "queue", queue.name)
         return JsonResponse(serialize_markers(list_chart_markers(get_request_rights(request), [target])))
     figures, cadence_ms = select_queue_charts(queue, params), int(queue.facts.cadence_s * 1000)
-    return JsonResponse(
-        read_chart_points_for_window(
-            build_queue_chart_target(queue, figures), figures, params, clock.now_ms(), cadence_ms
-        )
-    )
+    chart_target = build_queue_chart_target(queue, figures)
+    return JsonResponse(read_chart_points_for_window(chart_target, figures, params, clock.now_ms(), cadence_ms))
 
 
 def _build_base_context(request: HttpRequest, queue: VisibleQueue) -> dict[str, object]:

@@ -67,10 +67,8 @@ def list_annotations(request: HttpRequest, query: Query[NotesQuery]) -> dict[str
     These are the global annotations, plus those of the brokers and vhosts that you have access to.
     """
     matching = Annotation.objects.all()
-    start_ms, end_ms = (
-        timestamps.parse_timestamp_field("from", query.from_),
-        timestamps.parse_timestamp_field("to", query.to),
-    )
+    start_ms = timestamps.parse_timestamp_field("from", query.from_)
+    end_ms = timestamps.parse_timestamp_field("to", query.to)
     if start_ms is not None and end_ms is not None and start_ms > end_ms:
         raise ProblemError(422, errors={"from": "`from` must not be later than `to`."})
     if start_ms is not None:

@@ -74,10 +74,8 @@ def list_timeline_events(request: HttpRequest, query: Query[TimelineQuery]) -> T
     before = Position.parse(query.before)
     if query.before and before is None:
         raise ProblemError(422, errors={"before": "Use the `id` of an event."})
-    since_ms, until_ms = (
-        timestamps.parse_timestamp_field("from", query.from_),
-        timestamps.parse_timestamp_field("to", query.to),
-    )
+    since_ms = timestamps.parse_timestamp_field("from", query.from_)
+    until_ms = timestamps.parse_timestamp_field("to", query.to)
     if since_ms is not None and until_ms is not None and since_ms > until_ms:
         raise ProblemError(422, errors={"from": "`from` must not be later than `to`."})
     timeline = read_timeline(

@@ -107,9 +107,8 @@ def list_changes_in_preceding_hour(
     )
     changes = _read_all_events(replace(selection, categories=wanted - FREQUENT))
     changes = [event for event in changes if start_ms - event.at_ms <= _MAX_LEAD_TIME_MS]
-    symptoms = _read_all_events(replace(selection, categories=wanted & FREQUENT))[
-        : max(limit // 2, limit - len(changes))
-    ]
+    most_symptoms = max(limit // 2, limit - len(changes))
+    symptoms = _read_all_events(replace(selection, categories=wanted & FREQUENT))[:most_symptoms]
     events = _sort_newest_first([*changes[: limit - len(symptoms)], *symptoms])
     return tuple(replace(event, lead_time=_format_how_long_before(start_ms - event.at_ms)) for event in events)
 

@@ -109,10 +109,8 @@ class EventSelection:
                 here &= Q((vhost_field, place.vhost))
             elif not self.rights.has_role(role, place.broker_id):
                 vhosts = BrokerObject.objects.filter(broker_id=place.broker_id, kind="vhost")
-                allowed = filter(
-                    self.rights.build_vhost_predicate_for_role(place.broker_id, role),
-                    vhosts.values_list("name", flat=True),
-                )
+                has_role = self.rights.build_vhost_predicate_for_role(place.broker_id, role)
+                allowed = filter(has_role, vhosts.values_list("name", flat=True))
                 here &= Q((f"{vhost_field}__in", list(allowed)))
             condition |= here & by_object
         return condition
