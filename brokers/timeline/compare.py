@@ -23,8 +23,7 @@ _VALUE_LENGTH: Final = 80
 class DetectedChange:
     """A change that was detected by comparing two states of a broker.
 
-    `objects` lists the objects that changed, and `related` lists those that were affected indirectly. Both hold (kind,
-    name) pairs.
+    `objects` has the (kind, name) of each changed object, and `related` of those that were affected indirectly.
     """
 
     vhost: str
@@ -41,10 +40,7 @@ class DetectedChange:
 
 
 def compare_states(before: State, after: State) -> Iterator[DetectedChange]:
-    """Yield the changes between two states of a broker.
-
-    Creating or deleting a vhost counts as one change, without separate changes for the objects in it.
-    """
+    """Yield the changes between two states. A created or deleted vhost is one change, whatever it contains."""
     for name in sorted(before.keys() | after.keys()):
         if name not in after:
             yield DetectedChange(name, "vhost.delete", f"Vhost {name} deleted", (("vhost", name),))

@@ -88,10 +88,7 @@ class OwnChanges:
             self._done.add(("vhost.delete" if after is None else "vhost.set", vhost, "vhost", vhost))
 
     def apply_policy_changes_made_by_warren(self, before: State, after: State, began_ms: int) -> None:
-        """Update the previous state, `before`, to include Warren's own policy changes.
-
-        Comparing it with the current state then reveals only the changes that were made outside Warren.
-        """
+        """Apply Warren's own policy changes to `before`, so that comparing it shows only the external changes."""
         for row in self._rows:
             if row.kind not in POLICY_KINDS or row.vhost not in before or row.vhost not in after:
                 continue

@@ -44,10 +44,7 @@ _BATCH: Final = 500
 
 
 def record_changes(broker: Broker, definitions: BrokerDefinitions, began_ms: int) -> None:
-    """Compare a broker's definitions with those from the previous poll, and store the changes.
-
-    The first call for a broker has nothing to compare with, so it only saves the definitions for next time.
-    """
+    """Store the changes in a broker's definitions since the previous poll. The first call only saves a baseline."""
     if definitions.vhosts is None or definitions.closed is None:
         return
     baseline = Baseline.objects.filter(broker=broker, management_url=broker.management_url).first()
@@ -93,10 +90,7 @@ def record_requeue(broker: Broker, queue: KnownObject, action: str, title: str, 
 
 
 def _restore_queues_missed_by_pagination(broker: Broker, before: State, after: State) -> None:
-    """Add queues to the new state, `after`, if they still exist but were skipped by the broker's paginated listing.
-
-    The queues are copied from the previous state, `before`. Otherwise, they would be reported as deleted.
-    """
+    """Copy existing queues that the paginated listing skipped into `after`, so they aren't reported as deleted."""
     missing = {
         (vhost, name): settings
         for vhost in before.keys() & after.keys()

@@ -62,10 +62,7 @@ State = dict[str, VhostState]
 
 
 def extract_vhost_states(definitions: BrokerDefinitions, previous: State) -> State:
-    """Extract the state of each vhost from a broker's definitions.
-
-    If the broker didn't report a vhost's objects or consumers this time, they are carried over from `previous`.
-    """
+    """Extract each vhost's state. Objects or consumers that the broker didn't report are kept from `previous`."""
     if definitions.vhosts is None or definitions.closed is None:
         return previous
     names = {vhost.name for vhost in definitions.vhosts if is_storable_name(ObjectName(vhost.name, ""))}

@@ -15,10 +15,7 @@ MAX_AFFECTED_OBJECTS: Final = 200_000
 
 
 def delete_old_changes() -> None:
-    """Delete recorded changes that are more than 400 days old.
-
-    If a broker exceeds the limit on stored records, its oldest changes are deleted sooner.
-    """
+    """Delete recorded changes after 400 days, or a broker's oldest sooner if it exceeds the limit on records."""
     delete_in_batches(TemporaryQueueSummary.objects.filter(end_ms__lt=clock.now_ms() - KEEPS_MS))
     for broker_id in Broker.objects.values_list("pk", flat=True):
         affected = AffectedObject.objects.filter(broker_id=broker_id)

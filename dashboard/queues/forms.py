@@ -43,13 +43,12 @@ class NewQueueForm(Form):
 
     @property
     def argument_groups(self) -> list[tuple[str, list[tuple[Argument, forms.BoundField]]]]:
-        """The argument fields, grouped by heading."""
         grouped = groupby(self.specs, key=lambda spec: spec.group)
         return [(heading, [(spec, self[spec.name]) for spec in specs]) for heading, specs in grouped]
 
     @property
     def has_arguments(self) -> bool:
-        """Whether any queue argument has a value. If so, the form's arguments section is shown expanded."""
+        """Whether any queue argument has a value, which expands the form's arguments section."""
         return any(self[spec.name].value() for spec in self.specs)
 
 

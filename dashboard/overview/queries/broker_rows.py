@@ -111,10 +111,7 @@ def _list_active_problems(facts: VisibleBrokerState, problems: OpenProblems) -> 
 
 
 def build_probe_cell(facts: VisibleBrokerState) -> Cell:
-    """Format a broker's latest flow probe result for the broker list.
-
-    Show the round-trip time if the probe passed, or the name of the failed step if it didn't.
-    """
+    """Show the latest flow probe's round-trip time if it passed, or else the name of the failed step."""
     failed = facts.get_metric_total("probe_failed")
     if math.isnan(failed) or not facts.has_fresh_data:
         return Cell(hidden=True)

@@ -22,7 +22,6 @@ _FAILURES = {"nack_rate": "{} nacked (est.)", "return_rate": "{} returned", "dro
 
 
 def build_headline_metric_cells(all_facts: Sequence[VisibleBrokerState], top: TopQueues) -> Cells:
-    """Return the live-updating values shown with the Overview page's three charts."""
     fresh = [facts for facts in all_facts if facts.has_fresh_data]
     stale = [facts.name for facts in all_facts if not facts.has_fresh_data]
     without = f", excluding {_name_brokers(stale)}" if fresh and stale else ""

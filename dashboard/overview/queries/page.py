@@ -40,10 +40,7 @@ RECENT_EVENTS = 5
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """The data for the Overview page.
-
-    `counted` lists the brokers that are included in totals and charts.
-    """
+    """The data for the Overview page. `counted` lists the brokers that are included in totals and charts."""
 
     problems: OpenProblems
     top_problems: tuple[ProblemRow, ...]
@@ -146,10 +143,7 @@ def _read_activity(rights: Rights, target: TimelineTarget, now_ms: int) -> tuple
 
 
 def list_brokers_for_totals(problems: OpenProblems, vhost: str) -> tuple[VisibleBrokerState, ...]:
-    """Return the brokers to include in totals, skipping duplicates that point to the same cluster.
-
-    If `vhost` is given, each broker's metrics are limited to that vhost.
-    """
+    """Return the brokers to include in totals, limited to `vhost` if given. Duplicates of a cluster are skipped."""
     return tuple(_limit_to_vhost(facts, vhost) for facts in problems.facts if facts.id not in problems.duplicates)
 
 

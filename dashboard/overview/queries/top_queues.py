@@ -31,10 +31,7 @@ _eligibility: BrokerCache[tuple[list[KnownObject], NDArray[np.bool_]]] = BrokerC
 
 @dataclass(frozen=True, slots=True)
 class RankingCandidates:
-    """The queues of one broker that can be ranked by a metric such as depth.
-
-    `values` holds the metric's value for each queue, or NaN if the value is unknown.
-    """
+    """A broker's queues that can be ranked by a metric. `values` has each queue's value, or NaN if unknown."""
 
     facts: VisibleBrokerState
     snapshot: LatestSnapshot
@@ -57,10 +54,7 @@ class TopQueue:
 
 @dataclass(frozen=True, slots=True)
 class TopQueues:
-    """Queue rankings by depth and by consumer lag.
-
-    `depth` and `lag` hold the top queues. `all_depths` and `all_lags` hold all queues that were compared.
-    """
+    """`depth` and `lag` hold the top queues. `all_depths` and `all_lags` hold all queues that were compared."""
 
     depth: tuple[TopQueue, ...]
     lag: tuple[TopQueue, ...]
@@ -109,10 +103,7 @@ def _compute_ranking_eligibility_masks(snapshot: LatestSnapshot) -> NDArray[np.b
 
 
 def _rank_queues_by_metric(metric: str, candidates: Sequence[RankingCandidates], now_ms: int) -> tuple[TopQueue, ...]:
-    """Return the queues with the highest values of a metric.
-
-    A ranking is reused for up to 30 seconds, so that the chart's lines don't keep changing.
-    """
+    """Return the queues with the highest values of a metric. A ranking is reused for up to `_RANKING_MS`."""
     if not candidates:
         return ()
     key = metric, tuple((one.facts.id, one.facts.vhost_slots.tobytes()) for one in candidates)

@@ -42,10 +42,7 @@ def build_live_overview_values(page: Overview, zone: dt.tzinfo) -> Cells:
 
 
 def build_live_totals(all_facts: Sequence[VisibleBrokerState], zone: dt.tzinfo) -> Cells:
-    """Return live-updating totals across brokers.
-
-    Brokers without current data are left out of the totals and mentioned in a note.
-    """
+    """Return totals across brokers. Brokers without current data are left out and mentioned in a note."""
     fresh = [facts for facts in all_facts if facts.has_fresh_data]
     seen_whole = [facts for facts in fresh if facts.sees_all_vhosts]
     left_out = [facts.name for facts in all_facts if not facts.has_fresh_data]

@@ -76,7 +76,6 @@ def _render_state_cell(line: QueueRowData) -> Cell:
 
 
 def _explain_consumer_state(line: QueueRowData) -> str:
-    """Explain which metrics led to the queue's consumer state."""
     signs = ConsumerStateMetrics(*map(line.get_metric, _EVIDENCE))
     no_more = describe_full_queue(find_reached_length_limit(line.detail, signs.ready, line.get_metric("message_bytes")))
     return explain_consumer_state(line.get_metric("consumer_state"), signs, line.detail, no_more)
@@ -113,7 +112,6 @@ def _render_size_cell(line: QueueRowData, name: str) -> Cell:
 
 
 def _render_features_cell(line: QueueRowData) -> StaticCell:
-    """Render a queue's features as tags, with its arguments in a tooltip."""
     arguments = ", ".join(f"{name}: {value}" for name, value in list(line.detail.arguments.items())[:12])
     return StaticCell(
         tags=tuple(Tag(text, _FEATURES.get(text, arguments)) for text in list_feature_abbreviations(line.detail))

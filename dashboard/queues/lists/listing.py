@@ -56,8 +56,6 @@ class Queues(Listing[QueuesQuery, QueueRows, QueueRowData]):
         return build_queue_row_data(rows, chosen)
 
     def add_sparklines(self, rows: QueueRows, lines: Sequence[QueueRowData], *, live: bool) -> Sequence[QueueRowData]:
-        """Add a sparkline to each queue that shows its number of ready messages over the last hour."""
-
         def load_sparklines_for_last_hour(part: BrokerQueues, slots: NDArray[np.uint32], _: Indices) -> Floats:
             if not part.snapshot:
                 return np.empty((len(slots), 0))
@@ -82,10 +80,7 @@ class Queues(Listing[QueuesQuery, QueueRows, QueueRowData]):
         )
 
     def get_filter_options(self, rows: QueueRows) -> Mapping[str, Mapping[str, str]]:
-        """Return the options for the Type, Owner and State dropdowns.
-
-        Type and Owner offer only the values that some queue has.
-        """
+        """Return the dropdowns' options. Type and Owner offer only the values that some queue has."""
         states = {state.value: STATE_BADGES[state].word for state in State}
         # The State column refines this state by the backlog.
         states[State.OK.value] = "Keeping up, catching up or lagging"
@@ -102,7 +97,6 @@ class Queues(Listing[QueuesQuery, QueueRows, QueueRowData]):
     def build_summary_cells(
         self, rows: QueueRows, selection: Selection, query: QueuesQuery, broker: VisibleBrokerState | None
     ) -> Cells:
-        """Return the summary above the list: the numbers of matching queues, ready messages and backlogs."""
         return {
             "page.matching": Cell(
                 text=summary.summarize_matching_queues(rows, selection, query, broker.name if broker else "")

@@ -32,7 +32,6 @@ class ExpressionError(Exception):
 
 
 def filter_and_sort_queues(rows: QueueRows, query: QueuesQuery) -> Selection:
-    """Filter and sort the queues."""
     kept = np.ones(len(rows), dtype=np.bool_)
     error = ""
     if query.name:
@@ -73,10 +72,7 @@ def _group_idle_helpers(rows: QueueRows, kept: Flags) -> dict[str, Indices]:
 
 
 def build_quick_filter_masks(rows: QueueRows) -> dict[str, Flags]:
-    """Return a boolean mask of the matching queues for each quick filter.
-
-    A queue doesn't match if the metric that the filter tests is unknown.
-    """
+    """Return each quick filter's mask. A queue doesn't match if the metric that the filter tests is unknown."""
     messages = rows.get_boolean_column("dead") | rows.get_boolean_column("named")
     is_stream = rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__)
     backlog = (rows.get_metric("ready") > 0) & ~is_stream

@@ -13,8 +13,7 @@ from dashboard.queues.lists.select import build_quick_filter_masks
 def summarize_matching_queues(rows: QueueRows, selection: Selection, query: QueuesQuery, where: str) -> str:
     """Return a summary such as `1,204 of 10,000 queues on shop, 32,949 ready.`
 
-    The count of ready messages leaves out queues whose metrics are out of date, unless that is true of all matching
-    queues.
+    The count of ready messages leaves out stale queues, unless all matching queues are stale.
     """
     matches = selection.ordered
     total = len(rows)
@@ -42,8 +41,7 @@ def summarize_matching_queues(rows: QueueRows, selection: Selection, query: Queu
 def describe_backlogs(rows: QueueRows, selection: Selection) -> str:
     """Describe how many queues have a backlog, and how many of those have no consumers.
 
-    Streams, dead-letter queues and delay queues are not counted. Queues whose metrics are out of date are not counted
-    either, unless that is true of all matching queues.
+    Streams, dead-letter queues and delay queues are not counted. Nor are stale queues, unless all matches are stale.
     """
     fresh = rows.get_boolean_column("fresh")[selection.ordered]
     counted = selection.ordered[fresh] if fresh.any() else selection.ordered

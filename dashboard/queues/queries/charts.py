@@ -43,7 +43,6 @@ _FIGURES_WITH_COLLECTED = tuple(
 
 
 def build_queue_chart_target(queue: VisibleQueue, figures: tuple[ChartDefinition, ...]) -> ChartTarget:
-    """Return a `ChartTarget` that specifies which of the queue's metrics to load for the given charts."""
     return ChartTarget(queue.facts.id, Kind.QUEUE, (queue.slot,), list_metrics_in_charts(figures))
 
 
@@ -65,7 +64,6 @@ def list_stacked_charts(queue: VisibleQueue) -> tuple[ChartDefinition, ...]:
 def build_queue_charts(
     page: QueuePage, figures: tuple[ChartDefinition, ...], params: Mapping[str, str], now_ms: int
 ) -> Charts:
-    """Return these charts of the queue, with their points."""
     queue, broker_id = page.queue, page.facts.id
     target = build_queue_chart_target(queue, figures)
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(broker_id))
@@ -95,7 +93,6 @@ def build_queue_charts(
 
 
 def read_live_queue_chart_points(queue: VisibleQueue, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
-    """Return the data points for live updates of a queue's charts."""
     figures = select_queue_charts(queue, params)
     return read_chart_points_for_live_update(build_queue_chart_target(queue, figures), figures, params, now_ms)
 

@@ -50,7 +50,6 @@ class ConsumerRow:
 
     @property
     def name(self) -> str:
-        """The client's connection name, falling back to the consumer tag."""
         return self.client or self.tag or "(no tag)"
 
     @property
@@ -66,10 +65,7 @@ class ConsumerRow:
 
     @property
     def stuck_consumer_description(self) -> str:
-        """The rest of a sentence that starts with the name of a stuck consumer.
-
-        For example: "has 5 unacked messages and is not acking.".
-        """
+        """The text after a stuck consumer's name, such as `has 5 unacked messages and is not acking.`"""
         where = f"on {self.host} " if self.host else ""
         return f"{where}has {self.unacked} unacked message{'' if self.unacked == '1' else 's'} and is not acking."
 
@@ -99,10 +95,7 @@ def build_consumer_row(consumer: Consumer) -> ConsumerRow:
 
 
 def add_connection_details(row: ConsumerRow, connection: ConnectionInfo) -> ConsumerRow:
-    """Return a copy of a consumer's row with its connection name and client version filled in.
-
-    If the connection is Warren's own, the row is labeled accordingly.
-    """
+    """Return the row with its connection name and client version. Warren's own consumer is labeled as such."""
     properties = connection.client_properties
     if isinstance(properties, dict) and NONCE_PROPERTY in properties:
         return replace(row, client=connection.client_provided_name, is_warren=True, icon="notice", word="Warren’s own")

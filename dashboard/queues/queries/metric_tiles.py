@@ -202,10 +202,7 @@ def describe_peak_of_ready_messages(hour: Series, now: float, zone: dt.tzinfo) -
 
 
 def describe_inflow_versus_outflow(entered: float, left: float) -> str:
-    """Return a caption that compares a queue's outgoing rate (`left`) with its publish rate (`entered`).
-
-    Both rates are in messages per second.
-    """
+    """Compare a queue's outgoing rate (`left`) with its publish rate (`entered`), both in messages per second."""
     if math.isnan(entered) or math.isnan(left) or entered == left == 0:
         return ""
     difference = left - entered

@@ -15,11 +15,7 @@ from dashboard.common.queues.definition import format_setting_value
 
 @dataclass(frozen=True, slots=True)
 class NewQueueSetting:
-    """A setting that would apply to a new queue.
-
-    A policy and a queue argument can define the same setting. In that case, `hidden` describes the value that is
-    overridden.
-    """
+    """A new queue's setting. If a policy and an argument both define it, `hidden` is the overridden value."""
 
     name: str
     text: str
@@ -32,8 +28,7 @@ class NewQueueSetting:
 class NewQueuePreview:
     """The policies and settings that would apply to a new queue.
 
-    `taken` is true if a queue with the same name already exists. If the policies could not be read, `problem` holds the
-    error message.
+    `taken` is true if the name is in use. `problem` is the error message if the policies could not be read.
     """
 
     policy: str = ""

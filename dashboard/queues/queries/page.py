@@ -55,7 +55,6 @@ class QueuePage:
 
     @property
     def facts(self) -> VisibleBrokerState:
-        """The current state of the queue's broker."""
         return self.queue.facts
 
     @property
@@ -65,7 +64,6 @@ class QueuePage:
 
     @property
     def definition_rows(self) -> tuple[DefinitionRow, ...]:
-        """The rows of the Definition card."""
         why = CLOSED if self.queue.closed else "Waiting for data from the broker."
         nodes = [node.name for node in self.facts.nodes]
         return build_definition_rows(

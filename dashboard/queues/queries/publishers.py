@@ -32,8 +32,7 @@ class PublisherRow:
 def list_possible_publishers(queue: VisibleQueue, exchanges: Collection[str]) -> list[PublisherRow] | None:
     """Return the clients that may be publishing to a queue through one of the given exchanges.
 
-    A client is also included if Warren can't tell which exchange it publishes to. Return None if the broker's clients
-    could not be read.
+    This includes clients whose exchange is unknown. Return None if the broker's clients could not be read.
     """
     broker = Broker.objects.filter(pk=queue.facts.id).first()
     clients = get_vhost_clients(broker, queue.vhost, _PATIENCE_S) if broker else None

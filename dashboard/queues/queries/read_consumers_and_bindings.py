@@ -84,12 +84,10 @@ class FetchedQueueDetails:
 
     @property
     def total_consumer_count(self) -> int:
-        """The total number of consumers, including those not listed."""
         return len(self.consumers or ()) + self.consumers_more
 
     @property
     def total_binding_count(self) -> int:
-        """The total number of bindings, including those not listed."""
         return len(self.bindings or ()) + self.bindings_more
 
     @property
@@ -207,10 +205,7 @@ def _build_queue_and_consumer_details(queue: Queue) -> FetchedQueueDetails:
 
 
 def _select_consumers_to_show(consumers: list[Consumer]) -> list[Consumer]:
-    """Return the consumers to show in the table, listing blocked consumers first.
-
-    RabbitMQ reports blocked consumers since version 4.3.
-    """
+    """List blocked consumers first. RabbitMQ reports them since version 4.3."""
     return sorted(consumers, key=_consumer_sort_key)[:CONSUMERS_SHOWN]
 
 

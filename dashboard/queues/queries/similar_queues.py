@@ -17,8 +17,6 @@ _LEAST = 0.3
 
 @dataclass(frozen=True, slots=True)
 class SimilarQueue:
-    """A queue to suggest in place of one that was not found."""
-
     vhost: str
     name: str
     url: str
@@ -50,7 +48,6 @@ def find_closest_names(names: Iterable[tuple[str, str]], vhost: str, name: str) 
 
 
 def _extract_trigrams(name: str) -> frozenset[str]:
-    """Return the trigrams of a name, case-folded and padded with spaces."""
     marked = f"  {name.casefold()[:300]} "
     return frozenset(marked[start : start + 3] for start in range(len(marked) - 2))
 

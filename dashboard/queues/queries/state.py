@@ -84,10 +84,7 @@ class PollCounts:
 
 @dataclass(frozen=True, slots=True)
 class StateWithMetrics:
-    """A queue's state and the metrics from which it was derived.
-
-    `named` is the consumer state recorded at the last poll, or NaN if there is none yet.
-    """
+    """A queue's state and the metrics behind it. `named` is the last poll's consumer state, or NaN if none yet."""
 
     state: State
     named: float

@@ -36,10 +36,7 @@ _STUCK_SHOWN = 2
 
 @dataclass(frozen=True, slots=True)
 class StatusMessage:
-    """One entry in the status list at the top of a queue's page.
-
-    If the entry has a button for closing a connection, `handle` is the opaque ID of that connection.
-    """
+    """An entry in a queue's status list. `handle` is the opaque ID of a connection that it offers to close."""
 
     icon: str
     tone: str
@@ -167,8 +164,7 @@ def _build_stalled_queue_status(
 ) -> tuple[StatusMessage, str]:
     """Return the status entry and detail text for a queue that is stalled because consumers are stuck.
 
-    `count` is the number of stuck consumers. `stuck` holds their details, or is empty if the details haven't been
-    fetched yet.
+    `count` is the number of stuck consumers. `stuck` holds their details, or is empty until they are fetched.
     """
     [badge] = select_badges(State.STALLED, BadgeInputs(stuck=count))
     line = StatusMessage(badge.icon, badge.tone, badge.word, "page.stuck.0")

@@ -46,10 +46,7 @@ class ConsumerGroupRow:
 
 @dataclass(frozen=True, slots=True)
 class ReaderTable:
-    """A table of a stream's consumers, grouped by name.
-
-    If the consumers could not be listed, `why` gives the reason.
-    """
+    """A stream's consumers, grouped by name. If they could not be listed, `why` gives the reason."""
 
     groups: tuple[ConsumerGroupRow, ...] = ()
     many: int = 0

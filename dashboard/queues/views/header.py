@@ -22,10 +22,7 @@ _REPLICA_OPERATIONS = ("replica.add", "replica.delete")
 def build_header_context(
     request: HttpRequest, queue: VisibleQueue, tab: Tab, page: QueuePage | None = None
 ) -> dict[str, object]:
-    """Return the template context for the queue page's header, as `{"header": ...}`.
-
-    If the caller already has a `QueuePage`, it can pass it as `page` to avoid building it again.
-    """
+    """Return the template context `{"header": ...}`. Pass `page` to avoid building it again."""
     rights, zone = get_request_rights(request), timezone.get_current_timezone()
     page = page or build_queue_page(rights, queue, zone, clock.now_ms(), only_first_screen=True)
     owners = load_owners()

@@ -65,10 +65,7 @@ _ARCHIVE_AT_ONCE = 2_000
 
 @require_http_methods(["GET", "POST"])
 def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show a queue's Messages tab.
-
-    A POST either peeks at messages without storing them, or moves them to the archive, depending on its `do` field.
-    """
+    """Show a queue's Messages tab. A POST peeks at messages or archives them, depending on its `do` field."""
     rights = get_request_rights(request)
     queue, broker = get_queue_or_404(request, broker_id)
     if request.method == "GET" and not _should_show_messages_tab(request, queue):

@@ -16,10 +16,7 @@ INVALID_END = "The end must be after the start, or empty."
 
 @dataclass(frozen=True, slots=True)
 class NoteDocument:
-    """A timeline note as submitted through the form or the API.
-
-    Times are in Unix milliseconds. A time that is missing or invalid is None.
-    """
+    """A submitted note. Times are in Unix milliseconds, or None if missing or invalid."""
 
     kind: str
     text: str

@@ -79,10 +79,7 @@ class NoteForm(Form):
 
 
 def _iter_scope_choices(rights: Rights, brokers: Iterable[VisibleBrokerState]) -> Iterator[tuple[str, str]]:
-    """Yield a (value, label) choice for each broker and vhost to which the user may add notes.
-
-    "All brokers" comes first, if the user has permission for it.
-    """
+    """Yield a (value, label) choice for each scope in which the user may add notes."""
     if can_change_notes(rights, None, None):
         yield "all", "All brokers"
     for broker in brokers:

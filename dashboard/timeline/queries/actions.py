@@ -56,10 +56,7 @@ CATEGORIES: Final = {
 
 
 def read_audit_log_events(selection: EventSelection) -> Iterator[Event]:
-    """Yield a timeline event for each action that changed a broker.
-
-    Read-only actions, and actions that were refused or failed, are skipped.
-    """
+    """Yield an event for each action that changed a broker. Read-only, refused and failed actions are skipped."""
     wanted = {action for action, category in CATEGORIES.items() if category in selection.categories}
     if not wanted:
         return
@@ -138,10 +135,7 @@ def _build_object_filter(since_ms: int | None, place: EventScope) -> Q:
 
 
 def _load_changed_policy_per_entry(entries: Sequence[AuditEntry]) -> dict[int, AffectedObject]:
-    """Return the policy that each audit log entry changed, keyed by entry ID.
-
-    Entries that changed more than one object are skipped.
-    """
+    """Return the changed policy by entry ID. Entries that changed more than one object are skipped."""
     ids = [entry.pk for entry in entries if entry.action.partition(".")[0] in POLICY_KINDS]
     if not ids:
         return {}

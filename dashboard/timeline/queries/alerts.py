@@ -14,10 +14,7 @@ from dashboard.timeline.queries.selection import EventScope, EventSelection, Tim
 
 
 def read_alert_events(selection: EventSelection) -> Iterator[Event]:
-    """Yield a timeline event for each alert that fired.
-
-    Alerts that fired at the same time for the same rule and vhost are merged into one event.
-    """
+    """Yield an event for each alert that fired. Those of the same time, rule and vhost share an event."""
     if Category.ALERTS not in selection.categories:
         return
     alerts = Alert.objects.annotate(place=Case(When(kind="vhost", then=F("object")), default=F("vhost"))).filter(

@@ -99,10 +99,7 @@ class Event:
 
     @property
     def time_span_text(self) -> str:
-        """Text that says when the event ended ("Until 08:27") or roughly when it happened ("Between 08:20 and 08:27").
-
-        Empty if neither applies.
-        """
+        """When the event ended ("Until 08:27") or roughly happened ("Between 08:20 and 08:27"), or else empty."""
         if self.end_ms is not None:
             labels = {Category.ALERTS: "Ended at", Category.PROBLEMS: "Ended at", Category.TEMPORARY: "Last activity"}
             label = labels.get(self.category, "Until")

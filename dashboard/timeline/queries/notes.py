@@ -59,10 +59,7 @@ def _list_notes(selection: EventSelection, place: Q) -> list[Annotation]:
 
 
 def _is_note_relevant(note: Annotation, selection: EventSelection) -> bool:
-    """Return whether an annotation is relevant to the selected queues.
-
-    An annotation without a queue name pattern is always relevant.
-    """
+    """Return whether a note is about the selected queues. A note without a queue pattern always is."""
     return not note.queues or any(
         not place.objects or any(fnmatchcase(name, note.queues) for name in place.list_object_names("queue"))
         for place in selection.places

@@ -43,10 +43,7 @@ _SOURCES: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Timeline:
-    """One page of timeline events, newest first.
-
-    To get the next page, call `read_timeline` with `before=timeline.older`.
-    """
+    """One page of events, newest first. For the next page, call `read_timeline` with `before=timeline.older`."""
 
     events: tuple[Event, ...]
     older: Position | None
@@ -91,10 +88,7 @@ def read_timeline(
 def list_changes_in_preceding_hour(
     rights: Rights, target: TimelineTarget, start_ms: int, limit: int = 8, *, categories: Collection[Category] = NOTABLE
 ) -> tuple[Event, ...]:
-    """Return the changes that affected `target` in the hour before `start_ms`, newest first.
-
-    Changes to related objects, such as a queue's policies, are included.
-    """
+    """Return the changes to `target` and its related objects in the hour before `start_ms`, newest first."""
     wanted = frozenset(categories) - {Category.ALERTS, Category.PROBLEMS, Category.DOWNTIME}
     selection = EventSelection(
         rights,

@@ -59,7 +59,6 @@ class EventScope:
     policy_changes: set[int] = field(default_factory=set)
 
     def list_object_names(self, kind: str) -> list[str]:
-        """Return the names of the objects of one kind."""
         return sorted(name for own_kind, name in self.objects if own_kind == kind)
 
     def get_affected_objects(self, since_ms: int | None) -> QuerySet[AffectedObject]:
@@ -72,10 +71,7 @@ class EventScope:
 
 @dataclass(frozen=True, slots=True)
 class EventSelection:
-    """The filters for reading timeline events.
-
-    `limit` is roughly how many events to read from each source, such as the audit log or the alerts.
-    """
+    """Filters for reading events. `limit` is roughly how many to read from each source, such as the audit log."""
 
     rights: Rights
     places: tuple[EventScope, ...]
@@ -131,10 +127,7 @@ class EventSelection:
         )
 
     def build_search_filter(self, *fields: str) -> Q:
-        """Return a filter for rows that contain all of the search terms.
-
-        A term may appear in any of the given fields.
-        """
+        """Return a filter for rows that contain every search term, each in any of the given fields."""
         terms = remove_nul_characters(self.search).split()[:10]
         return Q(*(Q(*((f"{name}__icontains", term) for name in fields), _connector=Q.OR) for term in terms))
 
@@ -146,10 +139,7 @@ class EventSelection:
 def convert_targets_to_scopes(
     rights: Rights, targets: Iterable[TimelineTarget]
 ) -> tuple[tuple[EventScope, ...], dict[int, str]]:
-    """Convert timeline targets to `EventScope` objects, dropping the targets that the user may not see.
-
-    Return the scopes and a mapping of their broker IDs to broker names.
-    """
+    """Return the scopes of the targets that the user may see, and their brokers' names by ID."""
     brokers = {pk: name for pk, name in Broker.objects.values_list("pk", "name") if rights.can_see_broker(pk)}
     places: dict[tuple[int, str, bool], EventScope] = {}
     for target in dict.fromkeys(targets):
@@ -167,10 +157,7 @@ def convert_targets_to_scopes(
 
 
 def _add_related_objects(place: EventScope) -> None:
-    """Extend an event scope with the objects that are related to its queues and exchanges.
-
-    These are their policies, their dead-letter queues, and the queues that dead-letter into them.
-    """
+    """Add the objects' policies, their dead-letter queues, and the queues that dead-letter into them."""
     if not place.list_object_names("queue") and not place.list_object_names("exchange"):
         return
     queues = BrokerObject.objects.filter(broker_id=place.broker_id, kind="queue", vhost=place.vhost)
@@ -216,10 +203,7 @@ def _load_possible_dead_letter_queues(place: EventScope, queues: QuerySet[Broker
 def _is_policy_effective(
     candidate: Policy, others: list[Policy], place: EventScope, queues: dict[str, QueueDetail]
 ) -> bool:
-    """Return whether RabbitMQ would apply the policy `candidate` to any queue or exchange in `place`.
-
-    `others` are the policies that compete with it.
-    """
+    """Return whether `candidate` would win against `others` on any queue or exchange in `place`."""
     for kind, name in place.objects:
         queue_type = queues.get(name, QueueDetail()).type
         if kind not in POLICY_KINDS and all(

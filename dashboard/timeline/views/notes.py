@@ -30,7 +30,6 @@ def remove_note(request: HttpRequest, note_id: int) -> HttpResponse:
 
 
 def build_chart_url(query: QueryDict) -> str:
-    """Return the URL of the Charts page with the given query string."""
     return reverse("pages:charts", query=query)
 
 
