@@ -19,7 +19,7 @@ def test_main_guide_is_short_and_has_a_picture(job):
 
 def test_handwritten_manual_fits_the_word_budget():
     pages = set(BASE_DIR.glob("docs/**/*.md")) - {BASE_DIR / generated for generated in PAGES}
-    assert sum(len(page.read_text().split()) for page in pages) <= 67_000
+    assert sum(len(page.read_text().split()) for page in pages) <= 52_000
 
 
 def test_source_paths_in_the_manual_exist():
