@@ -25,7 +25,10 @@ _NO_DRIVER = (
 
 
 class CommandRunner(ManagementUtility):
-    """Pauses garbage collection until the command is imported, because imports leave almost no garbage."""
+    """Starts and exits faster than Django's `execute_from_command_line`.
+
+    It pauses garbage collection until the command is imported, because imports leave almost no garbage.
+    """
 
     def execute(self) -> None:
         # NumPy would start a busy-waiting thread for each core.

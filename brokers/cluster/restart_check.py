@@ -26,8 +26,8 @@ CATCH_UP_MS = 60_000
 class QuorumCheck:
     """What would lose its quorum if the node that ran the check stopped.
 
-    RabbitMQ's own check knows what the queue list doesn't: whether a replica can vote. `node` is empty if that node is
-    unknown. `error` says why the check has no result.
+    `node` is empty if that node is unknown. `error` says why the check has no result. RabbitMQ's own check knows what
+    the queue list doesn't: whether a replica can vote.
     """
 
     node: str = ""

@@ -38,6 +38,7 @@ def clear_broker_caches(broker_id: int | None = None) -> None:
 
 
 def evict_removed_brokers(broker_ids: Collection[int]) -> None:
+    """Remove the cache entries of all brokers that are not in `broker_ids`."""
     for cache in _all:
         for gone in [broker_id for broker_id in list(cache) if broker_id not in broker_ids]:
             cache.evict(gone)

@@ -21,6 +21,8 @@ SYNC_S = 0.5
 
 
 class Reason(StrEnum):
+    """Why a job stopped early."""
+
     PAUSED = "paused"
     CANCELLED = "cancelled"
     WAITING = "waiting"

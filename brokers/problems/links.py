@@ -15,7 +15,7 @@ def get_problem_url(fault: ProblemIdentity) -> str:
 
 
 def get_alerts_url(alerts: Sequence[Alert]) -> str:
-    """Link to the problem page of one alert, or to the list for several alerts of the same rule and broker."""
+    """Link to one alert's problem page, or to the list for several. They must all have the same rule and broker."""
     first = alerts[0]
     if len(alerts) == 1:
         return get_problem_url(get_problem_identity_for_alert(first))

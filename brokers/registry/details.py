@@ -114,7 +114,7 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
         )
 
     def with_dead_letter_override(self, override: bool | None) -> QueueDetail:
-        """Return a copy marked as a dead-letter queue (True), an ordinary queue (False) or for detection (None)."""
+        """Return a copy marked as a dead-letter queue (True) or an ordinary one (False). None restores detection."""
         sources = self.all_source_queues
         is_ignored = sources.count > 0 and (self.fed_by_publishers if override is None else not override)
         shown = SourceQueues((), 0) if is_ignored else sources

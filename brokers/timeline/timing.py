@@ -22,7 +22,7 @@ _LONGEST_INTERVAL_MS: Final = HOUR_MS
 def estimate_consumer_change_time(
     broker: Broker, definitions: BrokerDefinitions, finding: DetectedChange, since_ms: int, until_ms: int
 ) -> tuple[int, int]:
-    """Return the earliest and latest time at which a queue's consumers changed, within `since_ms` to `until_ms`."""
+    """Return the earliest and latest possible time of a consumer change, within `since_ms` to `until_ms`."""
     vhost, queue = finding.vhost, finding.objects[0][1]
     if finding.client is not None:
         own = (one for one in definitions.consumers or () if (one.queue.vhost, one.queue.name) == (vhost, queue))

@@ -294,7 +294,7 @@ class AuditStep(models.Model):
 
 
 class RightsEpoch(models.Model):
-    """A single-row counter of changes to users' permissions, passwords and status. Open WebSockets poll it."""
+    """One row that counts permission, password and status changes. WebSockets poll it to reload permissions."""
 
     value = models.PositiveBigIntegerField(default=0)
 

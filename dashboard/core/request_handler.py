@@ -26,5 +26,5 @@ class RequestHandler(ASGIHandler):
 
 @receiver(request_finished)
 def _release_database_connections(**_: object) -> None:
-    """The request's thread ends now. Until garbage collection, its connections could exhaust PostgreSQL's limit."""
+    """The request's thread ends now. Connections left to garbage collection could exhaust PostgreSQL's limit."""
     release_connections()

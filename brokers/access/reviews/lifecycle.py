@@ -179,7 +179,7 @@ def _update_entries_from_broker(review: Review, reading: ReviewData) -> int:
 
 
 def _sync_entry_with_broker(entry: Entry, current: Mapping[str, str] | None, step: PlanStep | None) -> bool:
-    """Discard the entry's decision if the permissions have changed unexpectedly, and return whether there was one."""
+    """Update an entry to match the broker. Return whether an unexpected change requires a new decision."""
     if entry.is_access_change and current == entry.target:
         if entry.applied_ms is None:
             _mark_entry_as_applied(entry, step)

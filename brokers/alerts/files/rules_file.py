@@ -83,7 +83,7 @@ def read_rules(data: bytes) -> list[RuleDocument]:
 
 
 def read_documents[D: Document](data: bytes, schema: type[D], noun: str, *, example: str) -> list[D]:
-    """Parse and validate a YAML file's entries. Error messages call an entry `noun`, and name one `example`."""
+    """Parse and validate a YAML file's entries. Errors call an entry `noun`, and use `example` as a sample name."""
     text = decode_file(data)
     with report_yaml_errors(text):
         node = _Loader(text, noun).get_single_node()

@@ -126,6 +126,7 @@ class Recipient(models.Model):
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="recipients")
     channel = models.ForeignKey(Channel, on_delete=models.CASCADE, related_name="recipients")
+    # Null if Warren detected the problem without a rule.
     alert = models.ForeignKey(Alert, on_delete=models.CASCADE, null=True, related_name="recipients")
     problem_key = models.CharField(max_length=20, db_index=True)
     kind = models.CharField(max_length=10)

@@ -277,7 +277,7 @@ def _list_inputs(rule: CompiledRule) -> tuple[str, ...]:
 
 
 def pick_worst_values(rule: Condition, series: SeriesByObject, name: str) -> Values:
-    """Return each time bucket's worst value, or its average for the usual range, which is computed from averages."""
+    """Return each time bucket's worst value. A `usual` rule gets the average, because its range is from averages."""
     if rule.usual:
         return series.values[name]
     return series.low[name] if rule.below is not None else series.high[name]

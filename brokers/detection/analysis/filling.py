@@ -19,7 +19,7 @@ CRITICAL_S = 10 * 60
 
 
 def estimate_seconds_until_full(limit: LengthLimit, ready: float, size: float, growth_per_minute: float) -> float:
-    """Return infinity if the queue is full or isn't growing. `size` is that of its bodies in bytes, or NaN."""
+    """Return infinity if the queue is full or isn't growing. `size` is the message bodies' bytes, NaN if unknown."""
     capacity = math.inf if limit.messages is None else float(limit.messages)
     if limit.size is not None and size > 0:
         capacity = min(capacity, ready * limit.size / size)

@@ -289,7 +289,7 @@ class Content:
         return self.mapped_values.apply_to_origin(claims.origin, self.masked_message.routing_key)
 
     def iter_body_fields(self) -> Iterator[tuple[str, str]]:
-        """Yield the path and text of each body field without masks. Array items share a path, such as `items[]`."""
+        """Yield each body field's path and text, skipping masked fields. Array items share a path, like `items[]`."""
         return _flatten_fields(self.body.value, "") if self.body.is_structured else iter(())
 
     def contains_text(self, text: str) -> bool:

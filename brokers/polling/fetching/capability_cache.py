@@ -215,7 +215,7 @@ def describe_disabled_plugin(node: str, management_url: str) -> str:
 def update_capabilities_after_failed_poll(
     cached: CachedCapabilities, calls: Iterable[RequestCost] = ()
 ) -> CachedCapabilities:
-    """Remove the Prometheus URLs with server errors. Otherwise the broker may have changed, so mark the cache stale."""
+    """Remove the Prometheus URLs with server errors. If none, mark the cache stale: the broker may have changed."""
     calls = tuple(calls)
     broken = _find_failing_urls(cached, calls)
     if broken:

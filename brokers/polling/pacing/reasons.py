@@ -16,7 +16,7 @@ MOST_CONSUMERS = 10_000
 
 
 def list_metrics_that_need_api_path(path: str, *, exposed: bool) -> frozenset[str]:
-    """Return the metrics that are lost if a management API path fails. If `exposed`, Prometheus provides some."""
+    """Return the metrics lost if a management API path fails, except those that Prometheus provides if `exposed`."""
     if path == NODES:
         return frozenset({f"{Kind.NODE}.running"}) if exposed else _list_metrics_for_kind(Kind.NODE)
     if path == OVERVIEW:

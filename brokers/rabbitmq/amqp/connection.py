@@ -89,7 +89,7 @@ class Connection(FrameTransport):
             self.abort()
 
     def process_io(self) -> bool:
-        """Send and receive pending data, after any renewed OAuth 2 token, which keeps the connection open."""
+        """A renewed OAuth 2 token is sent first, so that the broker keeps the connection open."""
         if self._tokens is not None and self.error is None:
             try:
                 token = self._tokens.get()

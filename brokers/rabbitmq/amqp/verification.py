@@ -227,5 +227,5 @@ class _ConnectionFinder:
 
 
 def _contains_json_string(answer: BrokerResponse, text: str) -> bool:
-    """An error response doesn't count, because they may echo the request URL, which can contain `text`."""
+    """An error response doesn't count, because it may echo the request URL, which can contain `text`."""
     return answer.status == HTTPStatus.OK and f'"{text}"'.encode() in answer.body

@@ -89,6 +89,7 @@ class Amqp10Connection(Transport):
         self.management.request("PUT", f"/queues/{name}", {"exclusive": True, "arguments": {"x-queue-type": "classic"}})
 
     def delete_queue(self, name: str) -> None:
+        """Delete a queue, if it exists."""
         self.management.request("DELETE", f"/queues/{name}")
 
     def add_session(self, session: Session) -> int:

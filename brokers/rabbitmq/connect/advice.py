@@ -24,7 +24,7 @@ def is_shared_hosting_user(endpoint: Endpoint, user: Whoami, vhosts: Sequence[st
 
 
 def add_permission_advice(step: ConnectionCheck, endpoint: Endpoint) -> ConnectionCheck:
-    """Add instructions for granting the missing permissions to a connection test result."""
+    """Add how to grant the missing permissions. A hosted broker's user can't run shell commands, so gets none."""
     if step.grant is not None:
         where = get_grant_method(
             endpoint if step.grant.user != endpoint.acting_username else endpoint.with_management_user()

@@ -145,6 +145,7 @@ def get_required_level(feature: Feature) -> PermissionLevel:
 
 
 def render_levels_as_markdown() -> str:
+    """Return the table for docs/guides/start/brokers.md."""
     lines = ["| level | enables |", "|---|---|"]
     for number, level in enumerate(LEVELS):
         names = ["All of the above"] * bool(number) + [feature.name for feature in level.features]

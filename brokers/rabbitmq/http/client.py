@@ -115,7 +115,7 @@ class Client:
         packed: bool = True,
         headers: Mapping[str, str] | None = None,
     ) -> BrokerResponse:
-        """Send a request, optionally with a JSON body and extra headers. Only a GET is redirected or retried."""
+        """`body` is JSON. Only a GET follows redirects, or is retried if the connection was closed."""
         limits = limits or self.limits
         sent = {"Accept": accept, "Accept-Encoding": "gzip" if packed else "identity"}
         if body is not None:

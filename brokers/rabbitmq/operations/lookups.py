@@ -38,7 +38,7 @@ def find_federation_link(read: Read, values: Values) -> Record | None:
 
 
 def find_replica(read: Read, values: Values) -> Record | None:
-    """Return `{"node": name}` if the queue has a replica there. With statistics, the list could be out of date."""
+    """Return `{"node": name}` if the queue has a replica there. Without `disable_stats`, `members` may be stale."""
     queue = read("queues", values["vhost"], values["name"], disable_stats="true") or {}
     return {"node": values["node"]} if values["node"] in (queue.get("members") or ()) else None
 

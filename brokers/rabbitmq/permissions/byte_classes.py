@@ -72,7 +72,7 @@ def add_upper_and_lower_case(members: Iterable[int]) -> Bytes:
 
 
 def format_character_class(members: Bytes) -> bytes:
-    """Match exactly these bytes, or nothing if there are none. PCRE 8 and PCRE2 read hex escapes identically."""
+    """An empty set never matches. The class uses hex escapes, which PCRE 8 and PCRE2 read identically."""
     if not members:
         return b"(?!)"
     parts, ordered = [], sorted(members)

@@ -190,7 +190,7 @@ def _evaluate_permission_check(access: AccessIndex, row: PermissionRow, check: P
 
 
 def _evaluate_topic_permissions(access: AccessIndex, question: Question) -> Sequence[AccessDecision]:
-    """Check each routing key. Without a topic exchange or topic permissions for it, there is nothing to check."""
+    """Check each routing key. Without a topic exchange or topic permissions for it, RabbitMQ allows all keys."""
     permission, exchange, keys = _get_required_topic_permission(access, question)
     target = access.get_exchange(question.vhost, exchange)
     if not permission or (target.type if target else question.type) != "topic":

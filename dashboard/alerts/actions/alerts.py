@@ -59,8 +59,9 @@ def acknowledge_alert(actor: Actor, alert: Alert, comment: str = "") -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SilenceDocument:
-    """A silence from the form or the API. None means now in `starts_ms`, and all in `rule_id` and `broker_id`.
+    """A silence from the form or the API. Without `starts_ms`, it starts immediately.
 
+    Without `rule_id` or `broker_id`, it applies to all rules or all brokers.
     `selection` is matched against the name of the queue or other object that an alert is about.
     """
 

@@ -114,7 +114,7 @@ class Row:
 class Listing[Q: ListQuery, R: Sized, L: RowData](ABC):
     """Base class for a list that covers one broker or all brokers.
 
-    The page, API endpoint, CSV export and live updates are generated from it. See `shell/list_registry.py`.
+    The page, API endpoint, CSV export and live updates are generated from it. Register it in `shell/list_registry.py`.
     """
 
     # The name in routes and subscriptions, and the last part of the URL.

@@ -188,7 +188,7 @@ def _was_purged_since_last_poll(facts: VisibleBrokerState, row: KnownObject, now
 
 
 def _find_last_audit_entry_for_vhost(broker_id: int, vhost: str) -> AuditEntry | None:
-    """Return the latest entry of an action that may have changed this vhost, which a broker-wide action can too."""
+    """Broker-wide actions count too, because they can change any vhost."""
     return _CHANGES.filter(broker_id=broker_id, vhost__in=("", vhost)).first()
 
 

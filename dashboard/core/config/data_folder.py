@@ -78,7 +78,7 @@ def is_offline_check(arguments: Sequence[str]) -> bool:
 
 
 def describe_missing_database(arguments: Sequence[str], environment: Mapping[str, str] = os.environ) -> str:
-    """Return an error message if a command needs a missing database, or else "". `arguments` starts with its name."""
+    """Return an error message if the command `arguments[0]` needs a missing database, or else ""."""
     command = arguments[0] if arguments else ""
     if command not in _NEED_DATABASE and not command.startswith("axes_"):
         return ""

@@ -1,7 +1,7 @@
 """Runs Celery beat in a thread of the worker process.
 
 This saves the 65 MB that Celery's `--beat` option needs for a separate process. To use it, start the worker with
-`--include dashboard.embedded_beat`, as `warren up` does.
+`--include dashboard.install.supervisor.embedded_beat`, as `warren up` does.
 """
 
 import logging

@@ -123,7 +123,7 @@ def hide_shovel_and_federation_details(links: list[Item]) -> list[Item]:
 
 
 def build_unpaged_query(query: Mapping[str, str], column: str) -> dict[str, str]:
-    """Return a query for the whole list. It includes the columns that Warren needs to sort and filter by `column`."""
+    """Return a query for the whole list. It includes the columns needed to filter by `column`, and to sort."""
     whole = {name: value for name, value in query.items() if name not in _PAGING}
     if "columns" in whole:
         whole["columns"] = ",".join(filter(None, (whole["columns"], "name", column, whole.get("sort"))))

@@ -87,7 +87,7 @@ def run_steps(
 
 
 def get_job_error_formatter(running: RunningJob) -> Callable[[BrokerError], str]:
-    """Return a job's error formatter. It hides the broker's URL from a user with access to only some vhosts."""
+    """The formatter hides the broker's URL if the user who started the job has access to only some vhosts."""
     if running.params["whole"]:
         return lambda error: error.detail
     return lambda _error: "The broker rejected the request or is unreachable."

@@ -236,7 +236,7 @@ class StepRunner:
         raise UnverifiedChangeError(error, before) from error
 
     def _resume_interrupted_step(self, row: AuditStep, step: Step) -> AuditStep:
-        """Retry an operation that a crash interrupted. If that could delete messages, record an unknown outcome."""
+        """Retry an operation after a crash. If that could delete messages, record an unknown outcome instead."""
         operation = OPERATIONS[step.operation]
         try:
             change = self.calls.prepare_change(step)

@@ -183,7 +183,7 @@ def _count_messages_lost_by_deleting_user(counter: QueueCounter, user: str) -> I
 def _count_messages_lost_by_stopping_shovels(
     counter: QueueCounter, vhost: str, steps: Sequence[Step]
 ) -> Iterator[Loss]:
-    """RabbitMQ deletes a shovel's temporary source queue when the shovel is stopped or edited, and so disconnects."""
+    """Stopping or editing a shovel disconnects it. RabbitMQ then deletes its source queue if that is temporary."""
     # Permission to restart a shovel doesn't include seeing the other vhosts that it reads from.
     sees_all = {
         f"Shovel {step.values['name']}": step.operation != "shovel.restart"

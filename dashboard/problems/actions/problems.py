@@ -109,7 +109,7 @@ def silence_problems(
     *,
     weekly: WeeklyHours | None = None,
 ) -> list[Silence]:
-    """Silence problems, or a wider `scope`, until `ends_ms` or `weekly`. Raises SilenceError and ActionRefusedError."""
+    """Silence problems until `ends_ms`, or during `weekly` hours. Raises SilenceError and ActionRefusedError."""
     if scope not in (allowed := list_silence_scopes(problems)):
         raise periods.SilenceError({"scope": f"Use one of these scopes: {', '.join(allowed)}."})
     periods.validate_silence(reason=reason, ends_ms=ends_ms, weekly=weekly)

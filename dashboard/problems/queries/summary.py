@@ -41,7 +41,7 @@ def format_silenced_count(problems: Iterable[Problem]) -> str:
 
 
 def format_problem_headline(problems: OpenProblems) -> str:
-    """Summarize the active problems, counting an incident once. If data is missing, the headline says so."""
+    """Summarize the active problems, counting an incident once. If none are known but data is missing, say so."""
     if counts := format_severity_counts(
         [*problems.system, *collapse_incidents(problems.active)]
     ) or format_silenced_count(problems.inactive):

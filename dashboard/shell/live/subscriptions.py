@@ -135,7 +135,7 @@ class Subscriptions:
         )
 
     def can_send_update(self, subscription: Subscription, begun_in: int) -> bool:
-        """Return False if the tab is hidden, or the subscription was replaced or restarted while it was computed."""
+        """Return False if the tab is hidden, or the subscription was replaced or restarted during the computation."""
         return (
             not self.hidden and self._by_name.get(subscription.sub) is subscription and subscription.round == begun_in
         )

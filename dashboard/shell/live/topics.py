@@ -188,7 +188,7 @@ def _build_stale_data_warning_view(rights: Rights, params: Params, _zone: dt.tzi
 
 
 def _build_charts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
-    """Return the live data for the Charts page, whose query string is in `address`. Hidden series are left out."""
+    """Return the Charts page's live data, without series that the user may not see. `address` is its query string."""
     return build_live_update_for_chart(build_chart_page(rights, _parse_chart_params(params, zone), zone, now_ms))
 
 

@@ -96,5 +96,8 @@ def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> Qu
 
 
 def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> int:
-    """Erase the messages for good, and return their number. Any being sent are skipped, because that may fail."""
+    """Erase the messages for good, and return their number.
+
+    Messages that are being sent are skipped, so that they are not lost if publishing fails.
+    """
     return erase_messages(messages, Place.DISCARDED, by_whom, only_from=[Place.HERE])

@@ -215,7 +215,7 @@ class QueueSource:
             self.reader.acknowledge(consumer, tags)
 
     def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
-        """Keep messages unacked. One that a requeue would take over its delivery limit is archived, noting `why`."""
+        """Keep messages unacked. One at its delivery limit is archived instead, with `why` as its note."""
         for incoming in messages:
             if incoming.consumer is not None:
                 self._hold_or_archive_message(incoming.consumer, incoming.raw, why)

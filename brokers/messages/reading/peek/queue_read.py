@@ -39,7 +39,7 @@ _JOB_READ_AT_MOST_S = 600
 
 
 def compute_prefetch(plan: PeekPlan, info: facts.QueueInfo) -> int:
-    """Return 1 if the plan reads one message at a time. Otherwise, the mean message size limits the memory use."""
+    """Return 1 if the plan reads one message at a time, or else a count that limits the memory use."""
     if plan.guard in {CrashProtection.ONE_AT_A_TIME, CrashProtection.HEAD_FIRST}:
         return 1
     return max(1, min(WINDOW, BYTES_AT_MOST // max(1, info.mean_size or 1)))

@@ -24,6 +24,7 @@ from dashboard.timeline.queries import Event
 
 
 def build_broker_chart_target(facts: VisibleBrokerState) -> ChartTarget:
+    """For a user who can see only some vhosts, the charts show the sum of those vhosts."""
     slots = (0,) if facts.sees_all_vhosts else tuple(facts.vhost_slots.tolist())
     metrics = list_metrics_in_charts(get_broker_chart_definitions(facts.kind))
     return ChartTarget(facts.id, facts.kind, slots, metrics)
