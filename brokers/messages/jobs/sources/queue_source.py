@@ -42,7 +42,7 @@ _REORDERING_S = 45.0
 _IDLE_S, _BLOCKED_S = 3.0, 60.0
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class QueueSource:
     """A locked queue that provides messages to a replay. Call `open` before reading."""
 

@@ -45,7 +45,7 @@ def compute_prefetch(plan: PeekPlan, info: facts.QueueInfo) -> int:
     return max(1, min(WINDOW, BYTES_AT_MOST // max(1, info.mean_size or 1)))
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class PeekRun:
     """A single peek at a classic or quorum queue."""
 

@@ -29,7 +29,7 @@ _MAX_READS: Final = 3
 _HEARTBEAT_S: Final = 1.0
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class QueueSurvey:
     """`connections` are the caller's, and are kept alive. The first one leads to the queue.
 

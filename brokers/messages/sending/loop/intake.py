@@ -32,7 +32,7 @@ class ReplayLimits:
     reads_all: bool = False
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class MessageIntake:
     """Sorts one pass's messages into `ready`, `arrived` and `redelivered`. The others stay in the source."""
 

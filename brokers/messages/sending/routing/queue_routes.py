@@ -20,7 +20,7 @@ from brokers.rabbitmq.own_queues import is_replay_exchange
 _MAX_NAMED: Final = 5
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class QueueRouteChooser:
     """Without `exchanges` and `consumers`, all permissions are assumed. The methods raise BrokerError."""
 
