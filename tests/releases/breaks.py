@@ -169,6 +169,7 @@ BREAKS: tuple[Break, ...] = (
     Break("Imports keep omitted passwords", unrecorded="No scenario imports a user without a password."),
     Break("Credentials and card numbers are masked by default", unrecorded="No scenario's message has a credential."),
     Break("An export that would mask a value fails", unrecorded="No scenario exports a message with masks."),
+    Break("A scan's export fails if it would omit a message", unrecorded="No scenario has a body over 2 MiB."),
     Break("Archiving requires the permission to replay", unrecorded="The scenarios archive as an administrator."),
     Break("A ledger is masked when it is shown", unrecorded="No scenario adds a masking rule."),
     Break("Commands have one name and one output format", names=tuple(_remove_look_command())),

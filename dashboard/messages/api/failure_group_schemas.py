@@ -201,9 +201,10 @@ class ScanFilters(ArchiveQuery):
 
 
 class ScanExportQuery(ScanFilters, RevealQuery):
-    """Filters for scanned messages, and what to do with masked values."""
+    """Filters for scanned messages, and what to do with masked values and large bodies."""
 
     masked: bool = Field(default=False, description="Export a masked copy, whose masked messages can't be published.")
+    skip_large: bool = Field(default=False, description="Leave out the messages whose bodies the scan has in part.")
 
 
 class ScanMessagesQuery(PageQuery, ScanFilters):

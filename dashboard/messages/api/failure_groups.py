@@ -207,15 +207,17 @@ def export_scanned_messages(
 
     If a message has masked values, the response is 409, unless you set `reveal` or `masked`.
 
-    The `Warren-Messages` header has the number of lines. `Warren-Messages-Too-Large` counts the messages that are left
-    out because a queue's scan stores only the first 2 MiB of a body.
+    A body over 2 MiB also causes a 409, unless it is archived or you set `skip_large`. The header
+    `Warren-Messages-Too-Large` counts the skipped messages, and `Warren-Messages` the lines.
     """
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
         selected = select_messages(scan, query.to_selection())
-        exports = [ScanExport(scan, selected.index, selected.mask)]
+        export = ScanExport(scan, selected.index, selected.mask)
+        if export.too_large and not query.skip_large:
+            raise ProblemError(409, "A scan has only the first 2 MiB of a body. Archive it, or add skip_large=true.")
         try:
             actor = get_api_actor(request)
-            return stream_messages(request, actor, exports, reveal=query.reveal, allow_masks=query.masked)
+            return stream_messages(request, actor, [export], reveal=query.reveal, allow_masks=query.masked)
         except MaskedExportError as error:
             raise ProblemError(409, f"{error.detail} Add reveal=REASON, or masked=true for a masked copy.") from error
 

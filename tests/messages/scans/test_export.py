@@ -77,5 +77,9 @@ def test_large_body_is_exported_whole_or_not_at_all(here, vhost, shop, admin):
     dialog = Page.open(admin, build_queue_url(here, vhost)).follow("Export 10…")
     assert "1 message is left out" in dialog.text
     assert len(download(dialog)) == 9
+    url = f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/scan/export"
+    assert admin.get(url).status_code == 409
+    partial = admin.get(f"{url}?skip_large=true")
+    assert (len(partial.getvalue().splitlines()), partial["Warren-Messages-Too-Large"]) == (9, "1")
     archiving.archive_messages(here, vhost, "dead", 10, "sam")
     assert download(Page.open(admin, "/dead-letters/search", q="xxx").follow("Export 1…")) == [large]
