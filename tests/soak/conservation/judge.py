@@ -80,10 +80,6 @@ class Judge:
     def _list_reachable_queues(self, message: Stored) -> list[str]:
         if self.step.target == "origin":
             return self.scenario.list_subscribers(message.number)
-        is_unrecorded = self.scenario.get_service(message.owner).handler == "republish"
-        if is_unrecorded and message.owner == self.step.deleted:
-            # Nothing shows that the deleted queue ever existed. The message still must not be lost.
-            return self.scenario.list_subscribers(message.number)
         return [self.step.named_queue or message.owner]
 
     def _drop_already_sent(self, messages: list[Stored]) -> list[Stored]:

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
+from brokers.topology.stored import unpack_topologies
 from tests.soak.conservation.application import Application
 from tests.soak.conservation.census import Stored, publish_marker, take_census
 from tests.soak.conservation.judge import Judge
@@ -143,6 +144,8 @@ class Run:
         self._job_ids = []
         if step.from_archive and any((one.dlq, one.place) == (step.dlq, "queue") for one in self._stored):
             self._archive(step.dlq)
+        if step.deleted:
+            self._consume_until(lambda: self._is_polled(step.deleted), "a poll has seen the queue")
         self._application.begin_step(step)
         self._judge = Judge(
             self.scenario,
@@ -153,6 +156,12 @@ class Run:
             already_sent=self._already_sent,
             unresolved=self._unresolved,
         )
+
+    def _is_polled(self, queue: str) -> bool:
+        rows = self._warren.query_database("SELECT packed FROM topology_storedtopology WHERE vhost = ?", self.vhost)
+        bindings = unpack_topologies(rows[0][0])[0].bindings if rows else ()
+        keys = {one.routing_key for one in bindings if one.destination == queue}
+        return keys.issuperset(self.scenario.get_service(queue).keys)
 
     def _archive(self, dlq: str) -> None:
         def has_same_messages() -> bool:

@@ -111,8 +111,12 @@ class SourceFinder:
         if self._former and source.queue:
             # Another queue that fits now is no substitute for a deleted one.
             earlier = self._former.check_claims(claims)
-            if earlier.queue and earlier.queue != source.queue and earlier.queue not in self._topology.queues:
+            candidates = {earlier.queue} if earlier.queue else self._former.list_possible_sources(claims)
+            deleted = candidates - self._topology.queues.keys() - {source.queue}
+            if earlier.queue and deleted:
                 source = earlier
+            elif not all(self.paths.was_replaced(name, (b"", source.queue.encode())) for name in deleted):
+                source = replace(source, queue="", is_uncertain=True)
         detail = self._archived_from
         if detail is None or self.is_dead_letter_queue:
             return source

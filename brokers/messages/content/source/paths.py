@@ -1,5 +1,6 @@
 """Follows one routing key through a vhost's exchanges and dead-letter settings."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
@@ -17,6 +18,8 @@ from brokers.topology.reading import Topology
 _CACHED = 1024
 # Other exchange types route by headers or by chance, or have side effects such as a delay.
 _PREDICTABLE_TYPES = frozenset({"direct", "topic", "fanout"})
+# The ending by which a queue's replacement usually differs from it.
+_VERSION = re.compile(r"[._-](v\d+|new|old|classic|quorum|qq)$")
 
 
 class MessagePaths:
@@ -72,6 +75,11 @@ class MessagePaths:
         binding = Binding(source=exchange, destination=queue, destination_type="queue", routing_key=key)
         bound = replace(self.topology, bindings=(*self.topology.bindings, binding))
         return MessagePaths(bound).reaches_only(address, queue)
+
+    def was_replaced(self, queue: str, address: Address) -> bool:
+        """Return whether an address reaches another version of a deleted queue, such as `pay.v2` for `pay.v1`."""
+        stems = {_VERSION.sub("", name) for name in self.find_receivers(address)}
+        return queue not in self.topology.queues and _VERSION.sub("", queue) in stems
 
     def is_delay_queue(self, name: str) -> bool:
         """Return whether a queue only holds messages until its TTL passes them on to be processed."""

@@ -1,6 +1,5 @@
 """Applies a replay's target to each message."""
 
-import re
 from dataclasses import replace
 from typing import Final
 
@@ -22,8 +21,6 @@ CONFLICT: Final = (
     "Choose a target queue, for one failure group or routing key at a time."
 )
 ONLY_DELAYED: Final = "The message expired in a delay queue, and no consumer has rejected it. Choose a target queue."
-# The ending by which a queue's replacement usually differs from it.
-_VERSION: Final = re.compile(r"[._-](v\d+|new|old|classic|quorum|qq)$")
 
 
 class DestinationChooser:
@@ -73,13 +70,9 @@ class DestinationChooser:
 
     def _explain_possible_miss(self, destination: Destination, source: Source) -> str:
         if source.queue and destination.queue != source.queue:
-            return "" if self._was_replaced(source.queue, destination.address) else safety_copies.MISSED_SOURCE_QUEUE
+            was_replaced = self._paths.was_replaced(source.queue, destination.address)
+            return "" if was_replaced else safety_copies.MISSED_SOURCE_QUEUE
         return safety_copies.UNCERTAIN_SOURCE if source.is_uncertain else ""
-
-    def _was_replaced(self, queue: str, address: Address) -> bool:
-        """Return whether another version of a deleted queue has its binding, such as `pay.v2` for `pay.v1`."""
-        stems = {_VERSION.sub("", name) for name in self._paths.find_receivers(address)}
-        return queue not in self._paths.topology.queues and _VERSION.sub("", queue) in stems
 
     def _send_back(self, source: Source, arrival: Address) -> Destination:
         origin = source.origin
