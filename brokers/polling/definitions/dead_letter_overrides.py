@@ -18,7 +18,7 @@ def load_broker_overrides(broker: Broker) -> dict[ObjectName, bool]:
     return {ObjectName(vhost, name): value for vhost, name, value in rows}
 
 
-def load_vhost_overrides(broker: Broker, vhost: str) -> dict[str, bool]:
+def load_vhost_overrides(broker: Broker | int, vhost: str) -> dict[str, bool]:
     """Return the overrides in one vhost, by queue name."""
     rows = DeadLetterOverride.objects.filter(broker=broker, vhost=vhost)
     return dict(rows.values_list("name", "is_dead_letter_queue"))

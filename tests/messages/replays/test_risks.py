@@ -7,6 +7,7 @@ from brokers.messages.jobs.preview.dry_run import dry_run_replay
 from brokers.messages.ledger import ledger
 from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.store.safety_copies import get_safety_copies
+from brokers.polling.definitions.dead_letter_overrides import set_override
 from dashboard.messages.queries.group_list import build_group_rows
 from tests.messages.replays.dialogs import Dialog, open_replay_dialog
 from tests.messages.replays.test_selections import url
@@ -59,6 +60,18 @@ def test_listeners_have_their_own_groups_and_queues(watched_broker, vhost, shop,
     assert [Dialog(admin, one).fields["to_queue"] for one in (index, sync)] == ["work", ""]
     assert "Another listener’s" in Dialog(admin, sync).submit(to="queue", to_queue="work").text
     assert shop.bodies("work") == [b"index"]
+
+
+@pytest.mark.parametrize(("queue", "is_marked"), [("hold", True), ("orders.dlq", False)])
+def test_users_mark_decides_whether_a_move_keeps_the_failure(watched_broker, vhost, shop, queue, is_marked):
+    shop.channel.queue_declare(queue, durable=True)
+    set_override(watched_broker, vhost, queue, is_marked)
+    headers = {"x-exception-message": "Timed out", "x-original-exchange": "orders", "x-original-routingKey": "order.a"}
+    shop.channel.basic_publish("", "dead", b"a", pika.BasicProperties(headers=headers))
+    shop.wait("dead", 1)
+    replay(watched_broker, vhost, target=Target("queue", queue=queue))
+    [(_, properties, _)] = shop.take(queue)
+    assert ("x-exception-message" in properties.headers) == is_marked
 
 
 def test_a_new_dead_letter_queue_only_warns(watched_broker, vhost, shop, api):

@@ -1,5 +1,6 @@
 """Finds the one queue in which a message failed. Failure groups, search, ownership and replays all use this answer."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import cached_property, lru_cache
@@ -51,7 +52,7 @@ class SourceFinder:
 
     `target_topology` is needed only if the replay publishes to another vhost. If Warren has stored the messages,
     `archived_from` is what polls have seen of their queue. `former` is the finder of the failure groups, which still
-    knows deleted queues.
+    knows deleted queues. `target_marks` has the target queues that users marked as dead-letter queues or ordinary ones.
     """
 
     def __init__(
@@ -61,7 +62,10 @@ class SourceFinder:
         target_topology: Topology | None = None,
         archived_from: QueueDetail | None = None,
         former: SourceFinder | None = None,
+        *,
+        target_marks: Mapping[str, bool] | None = None,
     ) -> None:
+        self._target_marks = target_marks or {}
         self._former = former
         self._archived_from = archived_from
         self.paths = MessagePaths(topology)
@@ -90,7 +94,7 @@ class SourceFinder:
         """Return whether publishing here only stores a message elsewhere, so that it should keep its failure."""
         names = self.target_paths.find_receivers(address)
         return bool(names) and all(
-            name == self._queue or self.target_paths.is_dead_letter_queue(name) for name in names
+            self._target_marks.get(name, self.target_paths.is_dead_letter_queue(name)) for name in names - {self._queue}
         )
 
     def accept_mapped_origin(self, claims: Claims, origin: Origin) -> Source:
