@@ -79,6 +79,12 @@ def test_moved_message_remembers_its_original_exchange_and_key():
     assert decode_properties(back.properties).expiration == b"5000"
 
 
+def test_another_users_id_moves_to_a_header():
+    message = build_message((*HEADERS, (b"x-warren-user-id", Field("S", b"earlier"))))
+    headers = decode_properties(preparer().prepare(message, "0-1").properties).headers
+    assert [value for name, value in headers if name == b"x-warren-user-id"] == [Field("S", b"shop")]
+
+
 def test_user_id_is_kept_if_the_sender_has_the_impersonator_tag():
     assert decode_properties(preparer(impersonates=True).prepare(build_message(), "0-1").properties).user_id == b"shop"
 

@@ -179,7 +179,11 @@ def test_death_headers_are_moved_to_a_warren_header() -> None:
         PublishRules("4.3.6", "ada"),
     )
     found = decode_properties(made.properties)
-    assert dict(found.headers or ()) == {b"mine": text("1"), b"x-warren-deaths": death}
+    assert dict(found.headers or ()) == {
+        b"mine": text("1"),
+        b"x-warren-deaths": death,
+        b"x-warren-user-id": text("bob"),
+    }
     assert found.user_id is None
     assert (
         decode_properties(

@@ -4,7 +4,7 @@
   drop the message or crash the queue.
 - The CC and BCC headers are removed to avoid duplicates.
 - `expiration` is removed if the message was dead-lettered.
-- `user_id` is removed if it names another user, unless the publishing user has the impersonator tag.
+- `user_id` moves to a header if it names another user, unless the publishing user has the impersonator tag.
 - What a client library changed when the message failed is undone, unless the target is another dead-letter queue.
   A work queue's backlog keeps its retry counters.
 - Warren's own headers start anew if the message only inherited them.
@@ -47,6 +47,7 @@ from brokers.rabbitmq.dead_letters.deaths import (
     FAILED_IN,
     FIRST_EXCHANGE,
     FIRST_KEY,
+    FIRST_USER,
     ORIGIN_HEADERS,
     REPLAYS,
     SENT_BY,
@@ -71,7 +72,6 @@ _REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, PUBLISH_ID, REPLAYS, SENT_BY, 
 _KEY_NAME: Final = encode_header_name(REPLAY_KEY)
 _PUBLISH_NAME: Final = encode_header_name(PUBLISH_ID)
 _DROP: Final = frozenset({"expiration"})
-_DROP_WITH_USER: Final = _DROP | {"user_id"}
 # The history's size limit in bytes. Beyond this, older entries are dropped.
 _MOST_HISTORY: Final = 8192
 _NO_SOURCE: Final = Source(None, "")
@@ -143,7 +143,7 @@ class MessagePreparer:
         self._token = token
         self._hold_after = hold_after
         self._username = username.encode() or None
-        self._drop = _DROP if impersonates else _DROP_WITH_USER
+        self._impersonates = impersonates
         self._replay = encode_value(Field("S", token.encode()))
         self._sent_by_header = encode_header_name(SENT_BY) + self._replay
         # Messages that failed in the same second for the same reason have identical failure headers.
@@ -201,8 +201,13 @@ class MessagePreparer:
             publish_id = _encode_text(f"{self._token}-{number}")
             own = _encode_text(key) if key else earlier_key or publish_id
             table = b"".join((table, _KEY_NAME, own, _PUBLISH_NAME, publish_id, plan.headers))
-            is_own_user = self._username is not None and get_text_property(properties, "user_id") == self._username
-            properties = replace_headers(properties, table, plan.drop & _DROP if is_own_user else plan.drop)
+            drop = plan.drop
+            user = get_text_property(properties, "user_id")
+            if not self._impersonates and user is not None and user != self._username:
+                table, _ = entries.split_table(table, 0, len(table), {FIRST_USER})
+                table += encode_headers({FIRST_USER: Field("S", user)})
+                drop |= {"user_id"}
+            properties = replace_headers(properties, table, drop)
             if self._header_edits:
                 properties = apply_header_edits(properties, self._header_edits)
             message_id = get_text_property(message.properties, "message_id") or b""
@@ -330,7 +335,7 @@ class MessagePreparer:
             destination,
             headers=encode_headers(added),
             also_replaced=stale | (frozenset(added) - _REPLACED),
-            drop=self._drop if died and self._edit is None else self._drop - _DROP,
+            drop=_DROP if died and self._edit is None else frozenset(),
             replays=replays,
             delivery_count=decode_count(raw.get(b"x-delivery-count")),
             held=why_held,

@@ -23,7 +23,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, FIRST_USER, build_origin_headers
+from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, build_origin_headers
 from brokers.rabbitmq.libraries import read_message, records_origin
 from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_amqp_address
@@ -96,9 +96,6 @@ class PutBackPreparer:
             site = find_failure_site(_read_claims(message), (self._sources,))
             if site.reason:
                 added[FAILED_IN] = Field("S", f"{site.reason}:{site.queue}".encode())
-        user = get_text_property(message.properties, "user_id")
-        if user is not None and not self._rules.accepts_user(user):
-            added[FIRST_USER] = Field("S", user)
         if not added and b"CC" not in message.properties:
             return message.properties
         return edit_properties(message.properties, drop_headers=_COPIES, set_headers=added)

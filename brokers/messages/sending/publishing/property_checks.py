@@ -10,7 +10,7 @@ from typing import Final
 from brokers.messages.content.death_history import DEATH, DEATHS, restore_death_header
 from brokers.messages.content.replay_headers import DROPPED_HEADERS
 from brokers.messages.identity import COUNT_HEADERS
-from brokers.rabbitmq.amqp.fields import CodecError
+from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import (
     Properties,
@@ -23,7 +23,13 @@ from brokers.rabbitmq.amqp.properties import (
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp10.connection import has_amqp10
 from brokers.rabbitmq.amqp10.message import build_payload
-from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, FAILED_IN, build_origin_headers, find_message_origin
+from brokers.rabbitmq.dead_letters.deaths import (
+    DEATH_HEADERS,
+    FAILED_IN,
+    FIRST_USER,
+    build_origin_headers,
+    find_message_origin,
+)
 from brokers.rabbitmq.versions import parse_major_minor_version
 
 _MIB: Final = 1 << 20
@@ -88,7 +94,7 @@ def check_properties(message: RawMessage, rules: PublishRules, *, keeps_deaths: 
       `keeps_deaths`, only the delivery counts are removed.
     - The CC and BCC headers are removed from dead-lettered messages, because the queues they route to already have a
       copy.
-    - `user_id` is removed if it differs from the publishing user and impersonation is not allowed.
+    - `user_id` moves to a header if it differs from the publishing user and impersonation is not allowed.
 
     Everything else is kept byte for byte.
     """
@@ -105,15 +111,17 @@ def check_properties(message: RawMessage, rules: PublishRules, *, keeps_deaths: 
             return CheckedProperties(properties, refusal)
         if decoded.amqp10 is not None:
             build_payload(properties, b"")
-        is_foreign = decoded.user_id is not None and not rules.accepts_user(decoded.user_id)
-        drop = frozenset({"user_id"}) if is_foreign else frozenset()
+        added: dict[bytes, Field | bytes] = {}
+        if decoded.user_id is not None and not rules.accepts_user(decoded.user_id):
+            added[FIRST_USER] = Field("S", decoded.user_id)
+        drop = frozenset({"user_id"}) if added else frozenset()
         names = {name for name, _ in decoded.headers or ()}
         died = not keeps_deaths and not names.isdisjoint(DEATH_HEADERS)
         dropped = (DROPPED_HEADERS if died else COUNT_HEADERS) | {_OFFSET}
         if not drop and names.isdisjoint(dropped):
             return CheckedProperties(properties)
-        history = _build_death_history_header(properties) if died else {}
-        return CheckedProperties(edit_properties(properties, drop=drop, drop_headers=dropped, set_headers=history))
+        added |= _build_death_history_header(properties) if died else {}
+        return CheckedProperties(edit_properties(properties, drop=drop, drop_headers=dropped, set_headers=added))
     except CodecError as error:
         return CheckedProperties(properties, f"The properties can't be read: {error}")
 
@@ -138,7 +146,7 @@ def strip_death_history(properties: bytes) -> bytes:
     """Keep only the original exchange and routing key of the dead-letter history. Raises CodecError."""
     origin = find_message_origin(restore_death_header(decode_headers(properties)))
     first = build_origin_headers(origin.exchange, origin.routing_key) if origin else {}
-    return edit_properties(properties, drop_headers=_HISTORY, set_headers=first)
+    return edit_properties(properties, drop_headers=_HISTORY | {FIRST_USER}, set_headers=first)
 
 
 def _build_death_history_header(properties: bytes) -> dict[bytes, bytes]:
