@@ -8,10 +8,11 @@ from hypothesis import strategies as st
 from brokers.jobs.models import Job
 from brokers.messages.ledger.spec import ArchiveSpec, DeleteSpec, MessageSelection, ReplaySpec, ScanSelectionReference
 from brokers.messages.ledger.watch_state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
-from brokers.messages.sending.watch.check import check_targets
+from brokers.messages.sending.watch import check
 from brokers.messages.sending.watch.protection import TRIAL, Evidence, FailureWindow, TargetFlow
 from brokers.messages.sending.watch.replay_outcome import get_replay_result
 from brokers.rabbitmq.management.statistics_lag import STATS_LAG_S
+from brokers.topology.reading import Topology
 from tests.support.cases import all_cases
 
 GROUP = MessageSelection(from_scan=ScanSelectionReference(1, 1, 450))
@@ -129,12 +130,14 @@ def test_good_start_does_not_hide_later_failures():
     assert [window.is_exceeded(15_500, failures) for failures in (109, 110)] == [False, True]
 
 
-def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock):
+def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock, monkeypatch):
+    monkeypatch.setattr(check, "fetch_topology", lambda *_: Topology({}, {}, ()))
     watch = Watch({"work": WatchedTarget(sent=35)}, retry_queues={"retry": 100}, retry_ttls_ms={"retry": 600_000})
 
     def is_drained(work, retry_depth):
         samples = {"work": work, "retry": QueueSample(retry_depth)}
-        check_targets(watch, SimpleNamespace(fetch_sample=lambda name, **_: samples[name]), lambda _: False)
+        meter = SimpleNamespace(broker=None, vhost="/", fetch_sample=lambda name, **_: samples[name])
+        check.check_targets(watch, meter, lambda _: False)
         return watch.drained_ms is not None
 
     assert not is_drained(QueueSample(0, 1, total=35), 0)

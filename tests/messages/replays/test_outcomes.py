@@ -135,6 +135,16 @@ def test_messages_in_a_retry_queue_are_no_success(shop, watched_broker, vhost):
         wait_for_headline(job, "6 sent, some waiting for a retry")
 
 
+def test_retry_queue_that_is_declared_on_its_first_use_is_watched(shop, watched_broker, vhost):
+    expire_numbers(shop, 6)
+    job = replay(watched_broker, vhost, target=SOURCE)
+    back = TO_DEAD | {"x-dead-letter-routing-key": "work", "x-message-ttl": 600_000}
+    shop.channel.queue_declare("delay.600000", durable=True, arguments=back)
+    for _, properties, body in shop.take("work"):
+        shop.channel.basic_publish("", "delay.600000", body, properties)
+    wait_for_headline(job, "6 sent, some waiting for a retry")
+
+
 def test_messages_in_a_long_retry_ladder_are_no_success(shop, watched_broker, vhost, clock):
     for seconds in (30, 600):
         back = TO_DEAD | {"x-dead-letter-routing-key": "work", "x-message-ttl": seconds * 1000}

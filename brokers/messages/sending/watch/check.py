@@ -12,10 +12,13 @@ from brokers.messages.ledger.watch_state import MAX_WATCH_MS, QUIET_MS, STATS_LA
 from brokers.messages.reading import queue_lock
 from brokers.messages.reading.queues.disk_write import has_rested
 from brokers.messages.sending.watch.collecting import follow_collecting, request_unread_messages
+from brokers.messages.sending.watch.failure_routes import FailureRoutes
 from brokers.messages.sending.watch.failures import FailureCounter, read_failure_queue
 from brokers.messages.sending.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.sending.watch.repeat_failures import SentMessages, record_removed_failures, update_failure_counts
 from brokers.rabbitmq.management.structs import Queue
+from brokers.rabbitmq.routing.keys import BudgetSpentError
+from brokers.topology.reading import fetch_topology
 
 # The interval between peeks at a failure queue starts here and doubles. A long queue adds 1 ms per message.
 _FIRST_PEEK_INTERVAL_MS = 1000
@@ -45,8 +48,21 @@ def check_targets(watch: Watch, meter: QueueMeter, was_read_by_warren: Callable[
         lag_ms = STATS_LAG_MS if lags else 0
         # A retry queue that hasn't grown can still hold replayed messages in place of older ones.
         is_past_delay = now_ms - watch.consumed_ms >= max(watch.retry_delay_ms, lag_ms)
-        if is_past_delay and now_ms - watch.retried_ms >= STATS_LAG_MS:
+        if is_past_delay and now_ms - watch.retried_ms >= STATS_LAG_MS and not _add_retry_queues(watch, meter):
             watch.drained_ms = now_ms
+
+
+def _add_retry_queues(watch: Watch, meter: QueueMeter) -> bool:
+    """Some libraries declare a retry queue on its first use. Return whether there is a new one."""
+    topology = fetch_topology(meter.broker, meter.vhost)
+    known = watch.retry_queues.keys() | watch.failure_queues.keys()
+    try:
+        for target in watch.targets.keys() & topology.queues.keys():
+            retry, _ = FailureRoutes(topology).find_retry_and_failure_queues(target)
+            watch.retry_queues |= dict.fromkeys(retry - known, 0)
+    except BudgetSpentError:
+        watch.blind_spot = "The topology is too large to find the retry queues."
+    return not known.issuperset(watch.retry_queues)
 
 
 def _check_target(
