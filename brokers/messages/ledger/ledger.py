@@ -5,7 +5,7 @@ then are the messages removed from their queue or the archive.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any
@@ -173,6 +173,17 @@ def update_message_outcomes(job_id: int, outcomes: Mapping[tuple[int, int], Mess
             for place, outcome in places[row.number].items():
                 codes[place] = outcome
             save_batch_outcomes(job_id, row.number, bytes(codes))
+
+
+def erase_ids_and_keys(job_id: int, digests: Collection[bytes]) -> None:
+    """Erase some messages' IDs and routing keys. Crash recovery still needs the key of a message in doubt."""
+    for batch in LedgerBatch.objects.filter(job_id=job_id).iterator(chunk_size=50):
+        entries = _decoder.decode(bytes(batch.entries))
+        for entry, outcome in zip(entries, bytes(batch.outcomes), strict=True):
+            if entry.digest in digests and outcome not in {MessageOutcome.INTENT, MessageOutcome.DOUBT}:
+                entry.message_id = entry.routing_key = b""
+        if any(entry.digest in digests for entry in entries):
+            LedgerBatch.objects.filter(pk=batch.pk).update(entries=_encoder.encode(entries))
 
 
 def get_next_batch_number(job_id: int) -> int:

@@ -24,7 +24,7 @@ from dashboard.messages.queries.visible_scans import ScanScope, load_searchable_
 _NAMED_IDS = 100
 _NOTES = (
     "These are the copies of one message, from each of its attempts in this vhost. Its text in peeks is erased too.",
-    "Queues and backups are not affected. Each replay’s message list keeps the message ID and routing key.",
+    "Queues, backups, and the message lists of jobs that ended over a week ago are not affected.",
 )
 
 

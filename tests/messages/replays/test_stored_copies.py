@@ -8,6 +8,7 @@ import pytest
 from brokers.detection.registry import get_detectors
 from brokers.jobs.models import Job
 from brokers.messages.index.attempts import count_returned_originals
+from brokers.messages.ledger import ledger
 from brokers.messages.ledger.attachment import Attachment
 from brokers.messages.ledger.replay_job import start_replay
 from brokers.messages.ledger.spec import Edit, MessageSelection, ReplaySpec
@@ -266,3 +267,11 @@ def test_erasing_needs_the_permission_the_count_and_an_empty_queue(watched_broke
     assert "digest of a search result" in api.call("POST", path, confirmed | {"digest": "x"}).text
     assert api.call("POST", path, confirmed).json() == {"deleted": 1}
     assert not ArchiveSegment.objects.exists()
+
+
+def test_erasing_removes_the_id_and_key_from_the_ledger(watched_broker, vhost, shop, admin):
+    shop.dead_letter([b"customer-77", b"other"], lambda number: pika.BasicProperties(message_id=f"{number}@shop.test"))
+    job = replay(watched_broker, vhost, keeps_undo=True)
+    assert "Erased 1 copy" in erase(admin, "customer-77")
+    entries = [(line.entry.message_id, line.entry.routing_key) for line in ledger.iter_logged_messages(job.pk)]
+    assert entries == [(b"", b""), (b"1@shop.test", b"order.created")]

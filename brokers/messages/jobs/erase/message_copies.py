@@ -142,6 +142,7 @@ class MessageCopies:
         The scans come last, so that a search still finds an unfinished erasure.
         """
         for job in self._jobs:
+            ledger.erase_ids_and_keys(job.pk, self._digests)
             if job in self.undo_copies or job.params.get("is_edited"):
                 _erase_undo_copies(job.pk, self.undo_copies.get(job, []))
         segments.delete_segments(self.edits)
