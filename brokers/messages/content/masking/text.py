@@ -35,7 +35,8 @@ _ERROR_LINE: Final = re.compile(
     r"(?:Mismatch|Rejected|Refused|Denied|Revoked|Locked|Blocked|Exists|Taken|Unavailable|Fault|Too[A-Z][a-z]++))"
     r": [A-Za-z][a-z]*+ (?:[a-z]++|[0-9]{3})\b"
 )
-_UNQUOTED: Final = re.compile(r"""[^,;&)\]}"\r\n]*+""")
+# A separator is part of the value in `ab;cd`, but not in `ab; cd` or `ab;next name=1`.
+_UNQUOTED: Final = re.compile(r"""[^,;&)\]}"\r\n]*+(?:[,;&)\]}]++(?![\w .%\[\]-]{0,80}+[=:(])\w[^\s,;&)\]}"]*+)*+""")
 _UNTIL_TAG: Final = re.compile(r"[^<\r\n]*+")
 _PAIR_NAME: Final = re.compile(r"""\\{0,8}+["']?+([\w./\[\]-][\w ./\[\]-]{0,79}+)""")
 _PAIR_BOUNDARY: Final = re.compile(r"[{}<>()]")
