@@ -77,11 +77,12 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 def add_group_note(request: HttpRequest, broker_id: int) -> HttpResponse:
     group = _get_group_or_404(request, broker_id)
     form = GroupNoteForm(request.POST if request.method == "POST" else None)
+    back_url = _build_group_url(group, is_archive=is_archive_requested(request.GET))
     if form.is_valid():
         acting.add_note(get_request_actor(request), group, form.cleaned_data["note"])
         messages.success(request, "Added the note.")
-        return redirect(_build_group_url(group))
-    return render(request, "messages/group_note.html", {"form": form, "back_url": _build_group_url(group)})
+        return redirect(back_url)
+    return render(request, "messages/group_note.html", {"form": form, "back_url": back_url})
 
 
 @require_POST
@@ -136,7 +137,7 @@ def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLe
             last_failure_s=details.last_failure_timestamp,
             scanned_ms=scan.scanned_ms or 0,
             now_ms=clock.now_ms(),
-            is_partial=bool(scan.limit_reason),
+            is_partial=bool(scan.limit_reason) and not scan.is_archive,
         )
     return context
 
@@ -147,7 +148,7 @@ def _get_group_or_404(request: HttpRequest, broker_id: int) -> FailureGroup:
     return get_failure_group_or_404(rights, get_broker_or_404(rights, broker_id), vhost, queue, key)
 
 
-def _build_group_url(group: FailureGroup, *, is_archive: bool = False) -> str:
+def _build_group_url(group: FailureGroup, *, is_archive: bool) -> str:
     return get_failure_group_url(group.broker_id, group.vhost, group.queue, group.key, is_archive=is_archive)
 
 

@@ -104,6 +104,14 @@ def test_history_shows_replays_and_repeated_failures(here: Broker, vhost: str, s
     assert "5 archived" in archived
 
 
+def test_note_returns_to_the_archived_group(here: Broker, vhost: str, shop: Shop, admin: Client) -> None:
+    scan_queue(here, vhost)
+    url = find_group_url("ProviderTimeout") + "&archived=1"
+    admin.post(build_queue_url(here, vhost), {"do": "take", "count": "9"})
+    [link] = re.findall(r'href="([^"]*/group/note[^"]*)"', read_html(admin.get(url)))
+    assert "archived=1" in admin.post(unescape(link), {"note": "Ask the provider"})["Location"]
+
+
 def test_notes_are_kept_after_a_scan_is_discarded(here: Broker, vhost: str, shop: Shop, admin: Client) -> None:
     scan_queue(here, vhost)
     url = find_group_url("ProviderTimeout")
