@@ -92,8 +92,6 @@ def test_recognizes_messages_archived_before_a_crash(
 def test_flags_possible_duplicates_without_message_id(
     broker: TestBroker, vhost: str, address: Address, queue_type: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if broker.release >= (4, 3) and queue_type == "quorum":
-        pytest.skip("Warren does not peek if messages can arrive over their delivery limit.")
     here = register_test_broker(broker)
     stored, gone = _crash_while_archiving(broker, here, vhost, address, queue_type, monkeypatch)
     # A quorum queue requeues these behind the other returned messages, so new messages come first.
@@ -110,8 +108,6 @@ def test_flags_possible_duplicates_without_message_id(
 def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
     broker: TestBroker, vhost: str, address: Address, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if broker.release >= (4, 3):
-        pytest.skip("Warren does not peek if messages can arrive over their delivery limit.")
     limited = ((b"x-queue-type", string_field("quorum")), (b"x-delivery-limit", Field("I", 1)))
     with connect(address, "Warren tests") as connection:
         declare_and_fill(connection, "dlq", BODIES[:3], limited)
@@ -123,7 +119,10 @@ def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
     with connect(address, "Warren tests") as connection:
         wait_for_requeue(connection, "dlq", 3)
     peeking.peek_queue(here, vhost, "dlq", 1)
-    first, second = ArchivedMessage.objects.order_by("id")
+    if broker.release >= (4, 3):
+        # The peek's requeue uses up no delivery, so the message is still in the queue.
+        archiving.archive_messages(here, vhost, "dlq", 1, "")
+    first, second = ArchivedMessage.objects.filter(place=Place.HERE).order_by("id")
     assert (read_body(first), read_body(second)) == (b"0", b"0")
     assert second.doubt == Doubt.ARCHIVED_BEFORE
 

@@ -58,8 +58,8 @@ class Incident(Site):
         return self.client.get(f"{self.api_url}/limit-policy").json()
 
     def require_operator_policy(self) -> None:
-        if not self.fetch_plan()["can_apply"]:
-            pytest.skip("An operator policy can't remove this broker's delivery limit.")
+        if self.server.release < (4, 0):
+            pytest.skip("Before 4.0, the limit comes from a policy, which an operator policy can't override.")
 
     def remove_limit(self) -> None:
         """Let Warren save its operator policy, or else set the policy that it suggests."""

@@ -1,20 +1,23 @@
 """Compares what became of each message with and without Warren."""
 
 from collections import Counter
+from collections.abc import Container
 
 Fates = dict[str, list[str]]
 _OVERFLOWED = ([], ["nacked"], ["parking"])
 
 
-def list_differences(control: Fates, watched: Fates, held: dict[str, str]) -> list[str]:
+def list_differences(control: Fates, watched: Fates, held: dict[str, str], requeued: Container[str] = ()) -> list[str]:
     """Describe each difference that `held`, the source queues of the messages in Warren, doesn't explain."""
     # Each message that Warren takes from a full queue leaves space for another.
     space = Counter(held.values())
     differences = []
     for label, expected in control.items():
         found = watched[label]
-        # If a policy changes just before a requeue, RabbitMQ can drop or dead-letter a message that Warren holds.
-        if found == expected or (found in ([], ["parking"]) and label in held):
+        if found == expected or (not found and label in held):
+            continue
+        # If a policy changes just before a requeue, RabbitMQ can dead-letter a message of which Warren has a copy.
+        if found == ["parking"] and label in requeued:
             continue
         if expected in _OVERFLOWED and len(found) == 1 and space[found[0]]:
             space[found[0]] -= 1

@@ -42,31 +42,34 @@ class Run:
         self._use(self._warren.follow, "collect.dlq", "collect")
         self._pass_time()
         self._deploy_under_tap()
-        before_changes = set(self._watched.fates)
+        # A message keeps the TTL that it arrived with.
+        with_ttl = set(self._watched.fates) if self._scenario.starts_with_ttl else set()
         for change in self._scenario.changes:
             self._change_policy(change)
             self._read(self._chance.choice(DLQS))
         self._work_while_disturbed()
         self._add_reader(self._chance.choice(DLQS))
-        self._count_messages(may_expire=before_changes)
+        self._count_messages(with_ttl)
 
-    def _count_messages(self, may_expire: set[str]) -> None:
+    def _count_messages(self, with_ttl: set[str]) -> None:
         # A requeued message's copy stays hidden for this long, unless Warren learns its fate.
         self._pass_time(PROOF_WITHIN_MS / 1000 + 60)
         self._apply(Application.wait_for_statistics)
         held = self._warren.list_held()
+        requeued = self._warren.list_held(REQUEUED)
         self._apply(Application.drain)
-        self.faults += list_differences(self._control.fates, self._watched.fates, held)
+        self.faults += list_differences(self._control.fates, self._watched.fates, held, requeued)
         survivors = (label for label, fate in self._control.fates.items() if fate)
         self.lost = sum(not self._watched.fates[label] and label not in held for label in survivors)
-        for label in self._warren.list_held(REQUEUED):
+        for label in requeued:
             outcome = "survived" if self._watched.fates[label] == [held[label]] else "left its queue"
             self.requeue_copies[f"copies of a requeued message that {outcome}"] += 1
         if self._warren.count_removed() != self._warren.reported.total():
             self.faults.append(f"Warren holds {held}, but reported {self._warren.reported}.")
         if self._scenario.is_default and (unread := _READS - set(+self._warren.reads)):
             self.faults.append(f"A default setup had no {sorted(unread)}: {self._warren.refusals}")
-        # The first change raised or removed the TTL, so only earlier messages may expire.
+        # The first change raised or removed the TTL, so only earlier collected messages may expire.
+        may_expire = {label for label in with_ttl if held.get(label) == "collect.dlq"}
         self._warren.work(2 * LONG_TTL_MS / 1000)
         expired = held.keys() - self._warren.list_held().keys() - may_expire
         self.faults += [f"{label}: Warren deleted it under a former TTL" for label in expired]

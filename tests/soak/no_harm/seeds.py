@@ -29,6 +29,10 @@ class Scenario:
     policies: list[PolicyChange]
     changes: list[PolicyChange]
 
+    @property
+    def starts_with_ttl(self) -> bool:
+        return any(body and "message-ttl" in body["definition"] for _, body in self.policies)
+
 
 def generate_scenario(seed: int, samples: list[Definition]) -> Scenario:
     """Every fourth seed has a default setup. The others go through all policy keys within 20 seeds."""

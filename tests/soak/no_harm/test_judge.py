@@ -12,3 +12,9 @@ def test_a_held_message_leaves_space_for_one_other():
     control = {"a": ["dlq"], "b": ["nacked"], "c": []}
     assert not list_differences(control, {"a": [], "b": ["dlq"], "c": []}, {"a": "dlq"})
     assert list_differences(control, {"a": [], "b": ["dlq"], "c": ["dlq"]}, {"a": "dlq"})
+
+
+def test_only_a_requeued_message_may_be_both_held_and_parked():
+    fates = {"a": ["dlq"]}, {"a": ["parking"]}
+    assert list_differences(*fates, {"a": "dlq"})
+    assert not list_differences(*fates, {"a": "dlq"}, {"a"})
