@@ -12,6 +12,7 @@ _LIMITS: Final = frozenset({RecordKind.USER_LIMITS, RecordKind.VHOST_LIMITS})
 _ALL_ROUTING_KEYS: Final = {"write": ".*", "read": ".*"}
 _EXTRA: Final = "Not in the file. Pruning removes it."
 _OWN_ACCESS: Final = "Warren signs in as this user, so a file can't reduce its access."
+_ADMINISTRATOR: Final = "An administrator that is not in the file, and can grant itself any access."
 _HAS_PASSWORD: Final = "The file has `without_password`, but existing passwords stay."  # noqa: S105
 
 
@@ -56,6 +57,9 @@ def compare_access(file: AccessFile, broker: AccessFile, own_users: Set[str], *,
     for user in sorted(file.passwordless - broker.passwordless):
         if (key := Key(RecordKind.USER, user)) in current:
             difference.skipped.append((Change(key, {"password": "set"}, {}), _HAS_PASSWORD))
+    others = [key for key in broker.records if key.kind is RecordKind.USER and key not in file.records]
+    admins = [key for key in others if key.user not in own_users and "administrator" in broker.records[key]["tags"]]
+    difference.skipped += [(Change(key, broker.records[key], None), _ADMINISTRATOR) for key in admins]
     difference.changes.sort(key=lambda change: get_sort_key(change.key))
     return difference
 

@@ -3,10 +3,26 @@
 import pytest
 from django.core.management import CommandError, call_command
 
+from brokers.access.access_file.difference import _ADMINISTRATOR, compare_access
 from brokers.access.access_file.document import AccessFile, dump_access_file, read_access_file
 from tests.access.edits.conftest import any_place, place
 
 __all__ = ["any_place", "place"]
+
+
+@pytest.fixture(autouse=True)
+def _ignore_administrators_of_other_tests(request, monkeypatch):
+    def compare(*arguments, **options):
+        difference = compare_access(*arguments, **options)
+        difference.skipped = [
+            (change, reason)
+            for change, reason in difference.skipped
+            if reason != _ADMINISTRATOR or any(mark in change.key.user for mark in marks)
+        ]
+        return difference
+
+    marks = [request.getfixturevalue(name).mark for name in ("place", "any_place") if name in request.fixturenames]
+    monkeypatch.setattr("dashboard.access.actions.access_file.compare_access", compare)
 
 
 @pytest.fixture

@@ -136,6 +136,14 @@ def test_extras_are_drift_and_a_connected_user_needs_consent(any_place, access, 
         connection.process_data_events(10)
 
 
+def test_an_unlisted_administrator_is_drift(any_place, access, write):
+    command = ("apply", any_place.broker.name, write({"users": {any_place.user("app"): {}}}), "--check")
+    assert access(*command)[:2] == (0, "No drift.\n")
+    user = any_place.user("intruder", tags="administrator")
+    status, output, _ = access(*command)
+    assert (status, output.startswith(f"User {user}: An administrator that is not in the file")) == (1, True)
+
+
 def test_warrens_own_users_keep_their_access(any_place, access, write):
     place = any_place
     vhost, monitor, manager = place.vhost("shop"), place.user("watch", tags="monitoring"), place.name("manage")

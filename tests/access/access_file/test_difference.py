@@ -108,3 +108,11 @@ def test_a_password_that_the_file_denies_stays_and_is_reported():
     file = read_access_file(b"users: {a: {without_password: true}}")
     difference = compare_access(file, AccessFile(file.records), set(), prune=True)
     assert (difference.changes, [change.key.user for change, _ in difference.skipped]) == ([], ["a"])
+
+
+def test_an_unlisted_administrator_stays_and_is_reported():
+    admin = b"{tags: [administrator]}"
+    file = read_access_file(b"users: {listed: %b}" % admin)
+    broker = read_access_file(b"users: {listed: %b, warren: %b, intruder: %b, app: {}}" % (admin, admin, admin))
+    difference = compare_access(file, broker, {"warren"}, prune=True)
+    assert (difference.changes, [change.key.user for change, _ in difference.skipped]) == ([], ["intruder"])
