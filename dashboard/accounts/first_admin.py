@@ -29,8 +29,7 @@ def create_first_admin() -> FirstAdmin | None:
     """Create the first administrator, named `admin`. If any user already exists, do nothing and return None.
 
     The password is taken from WARREN_ADMIN_PASSWORD, or generated if that is unset. The caller should print a generated
-    password to the terminal and must never log it. If the password is generated or weak, the administrator is asked to
-    change it after signing in.
+    password. That output often reaches a log, so the password is temporary. A weak configured one only gets a warning.
 
     Several processes can safely call this at once.
     """
@@ -41,16 +40,17 @@ def create_first_admin() -> FirstAdmin | None:
     intent = {"grant": "administrator on all brokers"}
     try:
         with act(get_startup_actor(), "user.add", needs=None, subject=USERNAME, intent=intent):
-            _create_admin_user(password, should_change=not configured or not _is_strong_password(configured))
+            _create_admin_user(password, is_generated=not configured)
     except ActionRefusedError:
         return None
     return FirstAdmin(USERNAME, None if configured else password)
 
 
-def _create_admin_user(password: str, *, should_change: bool) -> None:
+def _create_admin_user(password: str, *, is_generated: bool) -> None:
     try:
         with transaction.atomic():
-            user = User(username=USERNAME, should_change_password=should_change)
+            is_weak = not is_generated and not _is_strong_password(password)
+            user = User(username=USERNAME, must_change_password=is_generated, should_change_password=is_weak)
             user.set_password(password)
             user.save()
             Grant.objects.create(user=user, role=Role.ADMINISTRATOR)

@@ -75,7 +75,7 @@ class User(AbstractUser):
     access_expires_at = models.DateTimeField(null=True, blank=True)
     # The password is temporary. The user must change it before seeing any other page.
     must_change_password = models.BooleanField(default=False)
-    # The password was printed at first start or is a weak one from the environment. Signing in shows a warning.
+    # The first password is weak, or an earlier release printed it. Signing in shows a warning.
     should_change_password = models.BooleanField(default=False)
     # Comma-separated keys of the columns in the queue list. Empty means the default columns.
     queue_columns = models.CharField(max_length=500, blank=True, default="", db_default="")

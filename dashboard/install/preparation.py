@@ -112,7 +112,7 @@ def create_first_admin() -> list[str]:
         return [f"Sign in as {admin.username} with the password in WARREN_ADMIN_PASSWORD."]
     return [
         f"Sign in as {admin.username} with the password {admin.password}",
-        "This password is shown only once. You can change it on the account page.",
+        "This password is shown only once. You will choose a new one when you sign in.",
     ]
 
 

@@ -110,7 +110,7 @@ def test_first_administrator_is_created_once(monkeypatch: pytest.MonkeyPatch, ca
     admin = User.objects.get()
     assert admin.check_password(made.password)
     assert load_rights(admin).is_global_admin
-    assert (admin.must_change_password, admin.should_change_password) == (False, True)
+    assert (admin.must_change_password, admin.should_change_password) == (True, False)
     assert first_admin.create_first_admin() is None
     assert made.password not in caplog.text
     assert made.password not in str(list(AuditEntry.objects.values()))
@@ -126,7 +126,7 @@ def test_first_password_can_come_from_the_environment(
     assert made == first_admin.FirstAdmin("admin", None)
     admin = User.objects.get()
     assert admin.check_password(password)
-    assert admin.should_change_password is weak
+    assert (admin.must_change_password, admin.should_change_password) == (False, weak)
 
 
 @pytest.mark.django_db

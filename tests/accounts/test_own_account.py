@@ -77,7 +77,7 @@ def test_temporary_password_must_be_changed_first(client: Client) -> None:
     assert client.get("/settings/members").status_code == 200
 
 
-def test_first_administrator_is_not_forced_to_change_password(client: Client) -> None:
+def test_weak_first_password_forces_no_change(client: Client) -> None:
     user = make_user("mara", Role.ADMINISTRATOR)
     User.objects.update(should_change_password=True)
     client.force_login(user)

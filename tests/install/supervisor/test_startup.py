@@ -47,7 +47,8 @@ def test_initial_password_is_printed_only_once(make_dashboard: Callable[..., Das
     found = re.search(r"Sign in as admin with the password (\S+)", server.log)
     assert found, server.log
     assert f"Warren is at {server.url}" in server.log
-    sign_in(server, password=found.group(1))
+    session = sign_in(server, password=found.group(1))
+    assert "Your password is temporary" in session.get(f"{server.url}/settings/members").text
     server.stop()
 
     again = make_dashboard(data_dir=server.data_dir, environment={"WARREN_ADMIN_PASSWORD": ""})
