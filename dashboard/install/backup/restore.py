@@ -212,7 +212,8 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
             )
         apply_migrations(target)
         # Write the audit entry before copying, so that both databases have it.
-        with act(get_command_line_actor(), "backup.move", needs=None, intent={"to": describe_database(target)}) as done:
+        intent = {"to": describe_database(target)}
+        with act(get_command_line_actor(), "backup.move", needs=None, intent=intent) as done:
             done.detail = "Started copying the database."
         target.close()
         source_id = read_database_id()
@@ -227,7 +228,10 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
             if not moved.access.knows_revocations:
                 rolled_back = RolledBackAccess.objects.using(_SOURCE).values("at", "item")
                 rows.insert_rows(RolledBackAccess, [dict(row) for row in rolled_back])
-            return moved
+        # Only the old database gets this entry, which keeps Warren from starting on it.
+        with act(get_command_line_actor(), "backup.move", needs=None, intent={**intent, "finished": True}) as done:
+            done.detail = "Finished copying the database."
+        return moved
 
 
 @contextmanager

@@ -110,6 +110,9 @@ CHECKS = (
         is_transient=True,
         public=("All migrations are applied.", f"Migrations are missing. Run `{COMMAND} prepare`."),
     ),
+    Check(
+        "move", "dashboard.install.checks.service_checks.check_data_was_not_moved", Stage.DOCTOR | _SETUP, needs=_TABLES
+    ),
     Check("keys", "dashboard.install.checks.key_check.check_key_matches_database", _SETUP, needs=_TABLES),
     Check(
         "keys",

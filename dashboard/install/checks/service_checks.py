@@ -8,6 +8,7 @@ from django.db import connection
 
 from brokers.core import clock
 from brokers.polling.models import PollState
+from dashboard.accounts.models import AuditEntry
 from dashboard.audit_log.forwarding import get_forwarding_status
 from dashboard.common.process_checks.finding import Finding
 from dashboard.core.config.data_folder import COMMAND
@@ -61,6 +62,17 @@ def check_migrations() -> Finding:
         named = describe_database_settings(connection.settings_dict)
         return Finding("Migrations", f"Migrations are missing in {named}.", f"Run `{COMMAND} prepare`.")
     return Finding("Migrations", "All migrations are applied.")
+
+
+def check_data_was_not_moved() -> Iterator[Finding]:
+    """Polls and replays would run on both databases. A later restore or move into this one makes it current again."""
+    last = AuditEntry.objects.filter(action__in=("backup.move", "backup.restore")).order_by("at", "id").last()
+    if last and last.intent.get("finished"):
+        yield Finding(
+            "Database",
+            f"The data in this database was moved to {last.intent['to']}.",
+            f"Set WARREN_DATABASE_URL to that database. To return to this one, run `{COMMAND} restore --replace FILE`.",
+        )
 
 
 def check_for_newer_schema() -> Iterator[Finding]:

@@ -15,5 +15,5 @@ class Command(WarrenCommand):
         self.stdout.write(f"Copied:\n{describe_replacement(moved, list_returned=moved.access.knows_revocations)}")
         self.stdout.write(
             "Set WARREN_DATABASE_URL to the new URL and start Warren with the same keys (the same WARREN_DATA_DIR or "
-            "WARREN_SECRET_KEYS). Don't start Warren on the old database again: polls and replays would run twice."
+            "WARREN_SECRET_KEYS)."
         )

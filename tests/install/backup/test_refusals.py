@@ -15,6 +15,8 @@ from dashboard.install.backup import databases
 from dashboard.install.backup.backup_writer import write_backup_file
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.restore import move_to_postgresql, restore_backup_from_file
+from dashboard.install.checks.registry import CHECKS, Stage
+from dashboard.install.checks.startup import enforce_checks
 from dashboard.install.supervisor.start_checks import CannotStartError, lock_data_folder
 from tests.install.backup.conftest import use_database
 from tests.install.backup.filling import dump_tables
@@ -73,6 +75,23 @@ def test_moving_to_a_database_in_use_is_refused(filled: str, postgres: Postgres)
         move_to_postgresql(url, replace=False)
         with pytest.raises(BackupError, match="`--replace` to delete"):
             move_to_postgresql(url, replace=False)
+
+
+def test_old_database_starts_only_after_a_restore(filled: str, postgres: Postgres, tmp_path: Path) -> None:
+    url, checks = postgres.create_database(), [check for check in CHECKS if check.name == "move"]
+    with use_database(filled):
+        enforce_checks(Stage.START, checks)
+        move_to_postgresql(url, replace=False)
+        # The second move also copies the first one's audit entries.
+        move_to_postgresql(url, replace=True)
+        with pytest.raises(CannotStartError, match=f"was moved to .*{url.rpartition('/')[2]}"):
+            enforce_checks(Stage.START, checks)
+        write_backup_file(tmp_path / "old")
+    with use_database(url):
+        enforce_checks(Stage.START, checks)
+    with use_database(filled):
+        restore_backup_from_file(tmp_path / "old", replace=True)
+        enforce_checks(Stage.START, checks)
 
 
 def test_move_to_the_same_database_is_refused(filled: str, postgres: Postgres) -> None:

@@ -79,6 +79,8 @@ def test_data_round_trips_through_postgresql(filled: str, empty: str, tmp_path: 
     url = postgres.create_database()
     with use_database(filled) as here:
         counts = move_to_postgresql(url, replace=False).counts
+        # Only the old database records that the move has finished.
+        AuditEntry.objects.get(intent__finished=True).delete()
         before = dump_tables(here)
     assert counts == {table: len(found) for table, found in before.items()}
     with use_database(url) as there:
