@@ -269,6 +269,7 @@ TASKS = (
     ),
     _cleanup(label="Access history cleanup", run="brokers.access.tasks.tidy"),
     _cleanup(label="Alert cleanup", run="brokers.alerts.tasks.tidy"),
+    _cleanup(label="Upgrade copy cleanup", run="dashboard.install.upgrade.delete_expired_copy", queue=DEFAULT_QUEUE),
     _cleanup(label="Job cleanup", run="brokers.jobs.tasks.tidy"),
     _cleanup(
         label="Probe cleanup",

@@ -25,6 +25,7 @@ Say = Callable[[str], object]
 _RETRY_S = 0.25
 # The copy, and the tables that the migrations rewrite.
 _REQUIRED_SIZES = 3
+_COPY_DAYS = 30
 
 
 def require_keys_for_upgrade() -> None:
@@ -48,6 +49,13 @@ def apply_migrations(database: BaseDatabaseWrapper) -> None:
     """Create or migrate a database's tables, with no precautions."""
     if not create_if_empty(database) and list_unapplied_migrations(database.alias):
         call_command(migrate.Command(), database=database.alias, interactive=False, verbosity=0)
+
+
+def delete_expired_copy() -> None:
+    """The copy from before an upgrade would keep erased and expired messages forever."""
+    copy = Path(f"{connection.settings_dict['NAME']}.before-upgrade")
+    if copy.exists() and clock.now_ms() - copy.stat().st_mtime * 1000 > _COPY_DAYS * clock.DAY_MS:
+        copy.unlink()
 
 
 def _wait_until_stopped(say: Say, wait_s: float) -> None:
@@ -83,7 +91,8 @@ def _keep_sqlite_copy(say: Say) -> Iterator[None]:
         return
     if copy.exists():
         kept = copy.replace(copy.with_suffix(".before-upgrade"))
-        say(f"{kept} is a copy of the database from before the upgrade. Delete it once you won't roll back.")
+        kept.touch()
+        say(f"{kept} is a copy of the database from before the upgrade. It is deleted after {_COPY_DAYS} days.")
     marker.unlink()
 
 

@@ -5,7 +5,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from django.db import connection
 
+from brokers.core.clock import DAY_MS
+from dashboard.install.upgrade import delete_expired_copy
 from tests.install.separate_processes import manage
 
 pytestmark = pytest.mark.slow
@@ -83,6 +86,17 @@ def test_copy_of_a_finished_upgrade_is_not_reused(given: dict[str, str], databas
     database.with_name("warren.sqlite3.upgrading").write_text("stale")
     manage(given, "prepare")
     assert not has_keys_tables(database.with_name("warren.sqlite3.before-upgrade"))
+
+
+def test_copy_is_deleted_after_30_days(tmp_path: Path, clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(connection.settings_dict, "NAME", tmp_path / "warren.sqlite3")
+    names = [f"warren.sqlite3{end}" for end in ("", ".replaced-1", ".upgrading", ".before-upgrade")]
+    for name in names:
+        (tmp_path / name).touch()
+    for days, kept in ((29, names), (2, names[:-1]), (1, names[:-1])):
+        clock.advance(days * DAY_MS / 1000)
+        delete_expired_copy()
+        assert [name for name in names if (tmp_path / name).exists()] == kept
 
 
 def test_helm_hook_never_migrates(given: dict[str, str], database: Path) -> None:
