@@ -218,10 +218,7 @@ def _get_queue_eligible_for_retry_setup(topology: Topology, name: str, tries: in
     queue = topology.queues[name]
     if topology.major_minor_version < _SINCE:
         raise RetryRefusedError("Retries require RabbitMQ 3.10 or later.")
-    reasons = set(topology.dead_letter_settings_by_queue[name].reasons) - {Reason.REJECTED}
-    if not list_tight_limits(get_length_limits(topology, queue)):
-        reasons.discard(Reason.MAXLEN)
-    if topology.major_minor_version < _LAST_DEATH_SINCE and reasons:
+    if _would_drop_retried_messages(topology, name):
         raise RetryRefusedError(
             f"{name} has a TTL, length limit or delivery limit, so retries require RabbitMQ 4.0 or later. "
             "Older versions would drop messages that reach the limit."
@@ -251,6 +248,21 @@ def _get_queue_eligible_for_retry_setup(topology: Topology, name: str, tries: in
         place = f" in policy “{queue.policy}”" if is_from_policy else ""
         raise RetryRefusedError(f"{name} has a delivery limit of {limit}{place}. Raise the limit above {tries}.")
     return queue
+
+
+def _would_drop_retried_messages(topology: Topology, name: str) -> bool:
+    reasons = set(topology.dead_letter_settings_by_queue[name].reasons) - {Reason.REJECTED}
+    if not list_tight_limits(get_length_limits(topology, topology.queues[name])):
+        reasons.discard(Reason.MAXLEN)
+    return topology.major_minor_version < _LAST_DEATH_SINCE and bool(reasons)
+
+
+def find_lossy_retries(topology: Topology) -> set[str]:
+    """Return the queues whose retry setup drops messages that reach a TTL or a limit."""
+    settings = topology.dead_letter_settings_by_queue
+    retried = (name for name in settings if settings[name].exchange == f"{name}.retry")
+    retried = (name for name in retried if f"{name}.retry.steps" in topology.exchanges)
+    return {name for name in retried if _would_drop_retried_messages(topology, name)}
 
 
 def _build_binding_arguments_for_reason(topology: Topology, reason: Reason) -> dict[str, Any]:

@@ -12,12 +12,14 @@ from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
 from brokers.topology.changes import apply_policy_edits, apply_steps, find_removed_routes
 from brokers.topology.reading import Topology
+from brokers.topology.retry import find_lossy_retries
 from dashboard.common.confirmations.preview import DEAD_LETTER_ROUTE, Loss
 from dashboard.operations.queries.policy_losses import build_policy_edit
 from dashboard.operations.queries.queue_counter import QueueCounter
 
 _UNBINDING: Final = frozenset({"queue.delete", "exchange.delete", "binding.delete"})
 _ROUTING_KEYS: Final = frozenset({"dead-letter-exchange", "dead-letter-routing-key", "alternate-exchange"})
+_LOSSY_RETRY: Final = "Before RabbitMQ 4.0, retried messages that reach a TTL or a limit are dropped."
 
 
 def find_lost_dead_letter_routes(counter: QueueCounter, vhost: str, steps: Sequence[Step]) -> Iterator[Loss]:
@@ -34,11 +36,12 @@ def find_lost_dead_letter_routes(counter: QueueCounter, vhost: str, steps: Seque
     exchanges = {exchange.name: exchange for exchange in counter.fetch_objects(Exchange, "exchanges", vhost)}
     current = Topology(queues, exchanges, (), policies, version=counter.fetch_version())
     before = apply_policy_edits(current, ())
+    edited = apply_policy_edits(before, edits)
+    removed = dict.fromkeys(find_lossy_retries(edited) - find_lossy_retries(before), _LOSSY_RETRY)
     # The bindings take the longest to list, so skip them if no route can change.
-    if not _has_routes_at_risk(before, apply_policy_edits(before, edits), unbinds=unbinds):
-        return
-    before = replace(before, bindings=tuple(counter.fetch_objects(Binding, "bindings", vhost)))
-    removed = dict(find_removed_routes(before, apply_policy_edits(apply_steps(before, steps), edits)))
+    if _has_routes_at_risk(before, edited, unbinds=unbinds):
+        before = replace(before, bindings=tuple(counter.fetch_objects(Binding, "bindings", vhost)))
+        removed.update(find_removed_routes(before, apply_policy_edits(apply_steps(before, steps), edits)))
     for queue in counter.iter_queues(vhost, sorted(removed)):
         name = queue["name"]
         count = (counter.count_ready_messages(queue) or 0) + (queue.get("messages_unacknowledged") or 0)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.rabbitmq.versions import parse_version
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -49,6 +50,19 @@ def test_policy_that_leads_dead_letters_nowhere_is_refused(site):
     ):
         assert site.run("policy.set", **{**TTL, "priority": priority, "definition": definition}).status_code == 409
     site.assert_rejected_message_arrives()
+
+
+def test_ttl_on_a_queue_with_retries_needs_consent_before_rabbitmq_4(site):
+    site.declare("orders.retry.1")
+    site.bind("orders.retry", "fanout", "orders.retry.1")
+    site.bind("orders.retry.steps", "fanout", "orders.retry.1")
+    retry = {"dead-letter-exchange": "orders.retry"}
+    site.set_policy("ttl", "^orders$", retry)
+    site.declare("orders", 3)
+    assert site.run("policy.set", **{**TTL, "definition": retry}).status_code == 200
+    answer = site.run("policy.set", **{**TTL, "definition": retry | TTL["definition"]})
+    is_old = parse_version(site.rabbit.version) < (4,)
+    assert (answer.status_code, "retried messages" in answer.text) == (409 if is_old else 200, is_old)
 
 
 def test_changes_that_keep_a_route_need_no_consent(site):
