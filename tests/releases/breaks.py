@@ -166,6 +166,7 @@ BREAKS: tuple[Break, ...] = (
         unrecorded="No scenario imports an invalid argument.",
     ),
     Break("`access apply` doesn't print new passwords", unrecorded="The scenarios apply their plans through the API."),
+    Break("`--delete-extra` skips sections that the file omits", unrecorded="No scenario deletes extra objects."),
     Break("Imports keep omitted passwords", unrecorded="No scenario imports a user without a password."),
     Break("Credentials and card numbers are masked by default", unrecorded="No scenario's message has a credential."),
     Break("An export that would mask a value fails", unrecorded="No scenario exports a message with masks."),

@@ -126,6 +126,8 @@ class Comparison:
     differences: list[Difference] = field(default_factory=list)
     matching: set[tuple[Section, Identity]] = field(default_factory=set)
     left_out: list[SkippedEntry] = field(default_factory=list)
+    # The sections that the file has, even as an empty list.
+    listed_sections: frozenset[str] = frozenset()
 
     @property
     def unchanged_count(self) -> int:
@@ -151,7 +153,8 @@ def compare_definitions(document: Mapping[str, Any], target: Target, from_vhost:
     """
     file = read_definitions(document, target.vhost, from_vhost)
     current = read_definitions(target.document, target.vhost, None if target.is_broker else from_vhost)
-    return _Comparer(file, current, target).run()
+    listed = frozenset(name for name in SECTIONS if document.get(name) is not None)
+    return replace(_Comparer(file, current, target).run(), listed_sections=listed)
 
 
 class _Comparer:

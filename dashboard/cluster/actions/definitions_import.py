@@ -51,7 +51,7 @@ _JOB_LIFETIME_MS: Final = 24 * HOUR_MS
 def select_changes_to_import_by_default(comparison: Comparison, *, delete_extra: bool) -> list[Difference]:
     """Return the differences to import by default, which are the ones that RabbitMQ's own import would apply.
 
-    With `delete_extra`, the result also includes deleting the objects that aren't in the file. In that case,
+    With `delete_extra`, the result also includes deleting the extra objects of the file's sections. In that case,
     ActionRefusedError is raised if the file has errors, because a typo could otherwise delete an object. An argument
     of the wrong type always raises it.
     """
@@ -62,11 +62,9 @@ def select_changes_to_import_by_default(comparison: Comparison, *, delete_extra:
         raise ActionRefusedError(
             f"Extra objects are deleted only if the whole file can be imported. Fix {first.what} first: {first.reason}"
         )
-    return [
-        difference
-        for difference in comparison.differences
-        if difference.can_apply and (delete_extra or difference.status is not Status.EXTRA)
-    ]
+    pruned = comparison.listed_sections if delete_extra else ()
+    applicable = (difference for difference in comparison.differences if difference.can_apply)
+    return [one for one in applicable if one.status is not Status.EXTRA or one.section.name in pruned]
 
 
 def preview_import(actor: Actor, broker: Broker, vhost: str, differences: Sequence[Difference]) -> Preview:

@@ -30,7 +30,7 @@ class DefinitionsImportQuery(DefinitionsDiffQuery, Confirmable):
 
     delete_extra: bool = Field(
         default=False,
-        description="Also delete objects that are not in the file. Requires `expected_messages` or `confirmation`.",
+        description="Also delete extra objects in the file's sections. Requires `expected_messages` or `confirmation`.",
     )
 
 

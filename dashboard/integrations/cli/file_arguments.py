@@ -66,7 +66,7 @@ def add_definitions_arguments(parser: ArgumentParser) -> None:
         verb.add_argument("--json", action="store_true", help="print the REST API response")
     diff.add_argument("--ignore-extra", action="store_true", help="ignore objects that exist only on the broker")
     load.add_argument("--dry-run", action="store_true", help="only show what would change")
-    load.add_argument("--delete-extra", action="store_true", help="also delete objects that exist only on the broker")
+    load.add_argument("--delete-extra", action="store_true", help="also delete extra objects in the file's sections")
     load.add_argument(
         "--expected-messages",
         type=build_int_type(),

@@ -53,6 +53,16 @@ def test_bad_requests_change_nothing(shop, api, any_broker, vhost):
     assert queue_names(any_broker, vhost) == []
 
 
+def test_deleting_extras_skips_omitted_sections(shop, api, any_broker, vhost):
+    any_broker.api("PUT", f"queues/{vhost}/extra", {"durable": True})
+    any_broker.api("PUT", f"policies/{vhost}/cap", {"pattern": "^other$", "definition": {"max-length": 5}})
+    options = {"vhost": vhost, "delete_extra": "true", "expected_messages": 0}
+    post(api, shop, "import", with_queues("a"), **options)
+    assert (queue_names(any_broker, vhost), len(any_broker.api("GET", f"policies/{vhost}"))) == (["a"], 1)
+    post(api, shop, "import", {"policies": []}, **options)
+    assert (queue_names(any_broker, vhost), any_broker.api("GET", f"policies/{vhost}")) == (["a"], [])
+
+
 @pytest.mark.slow
 def test_import_job_can_be_paused_resumed_and_canceled(shop, api, any_broker, vhost, monkeypatch):
     monkeypatch.setattr(definitions_import, "MAX_INLINE", 1)
