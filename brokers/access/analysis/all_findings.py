@@ -126,7 +126,7 @@ def _build_access_index_for_one_user(index: PermissionIndex, row: PermissionRow,
         # If matching is too slow, check only the expression itself.
         for matcher in (queues, exchanges):
             matcher.count_matches(text, engine)
-        slow = text in queues.given_up or text in exchanges.given_up
+        slow = text in queues.timed_out or text in exchanges.timed_out
         names, others = ((), ()) if slow else (queues.all, exchanges.all)
     return AccessIndex(
         rabbitmq=index.access.rabbitmq,

@@ -22,8 +22,9 @@ class NameMatcher:
         self.all: Sequence[str] = sorted(names)
         self._joined = JoinedNames(self.all)
         self._counts: dict[str, int] = {}
-        # Expressions that timed out, and so may match more names than reported.
+        # Expressions that timed out or were undecidable for a name, and so may match more names than reported.
         self.given_up: set[str] = set()
+        self.timed_out: set[str] = set()
 
     def find_matches(self, expression: str, engine: Engine) -> Sequence[str]:
         if expression in {".*", "^.*"}:
@@ -43,8 +44,11 @@ class NameMatcher:
                     _slow.clear()
                 _slow.add(expression)
                 self.given_up.add(expression)
+                self.timed_out.add(expression)
                 break
-            if match_expression(expression, name, engine).matches:
+            if (is_match := match_expression(expression, name, engine).matches) is None:
+                self.given_up.add(expression)
+            elif is_match:
                 matches.append(name)
         return matches
 

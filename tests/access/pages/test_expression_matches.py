@@ -57,3 +57,10 @@ def test_slow_expression_times_out() -> None:
     names = NameMatcher(f"{'a' * 40}{number}" for number in range(5_000))
     assert not names.find_matches("^(a+)+$", Engine(old=True, bounded=False))
     assert "^(a+)+$" in names.given_up
+
+
+def test_undecidable_name_makes_the_count_a_lower_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(expression_matches, "_SHORT_PATIENCE_S", 60.0)
+    names, engine = NameMatcher(["a", "a" * 60 + "b"]), Engine(old=True, bounded=False)
+    assert [names.count_matches(text, engine) for text in ("^(a+)+$", "^a{1}$")] == [1, 1]
+    assert (names.given_up, names.timed_out) == ({"^(a+)+$"}, set())
