@@ -80,11 +80,11 @@ gate: $(STAGE_NEEDS) ## Run the CI gate; the same as .ci/run
 	@$(BIN)/python -m tests.checks gate $(STAGES)
 
 release-check: $(STAGE_NEEDS) ## Check this commit for a release, or resume its check; STAGES=--list shows the stages
-	@$(if $(filter --list,$(STAGES)),,$(INSTALL) --optional strace gcc python3-dev firefox-esr)
+	@$(if $(filter --list,$(STAGES)),,$(INSTALL) --optional gcc python3-dev firefox-esr)
 	@$(BIN)/python -m tests.checks release $(STAGES)
 
 soak: $(STAGE_NEEDS) ## Run the tests that mostly wait, such as the live scorecards
-	@$(if $(filter --list,$(STAGES)),,$(INSTALL) --optional gcc python3-dev)
+	@$(if $(filter --list,$(STAGES)),,$(INSTALL) --optional strace gcc python3-dev)
 	@$(BIN)/python -m tests.checks soak $(STAGES)
 
 test-needs:
