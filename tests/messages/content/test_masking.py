@@ -252,6 +252,12 @@ def test_headers_and_properties_are_masked_by_name_and_path() -> None:
     assert [field["value"] for field in exported["headers"]["user"]["value"].values()] == [MASK, "b"]
 
 
+def test_user_id_stays_masked_in_the_header_that_a_replay_moves_it_to() -> None:
+    message = build_sample_message("", {"x-warren-user-id": "billing"})
+    exported = message_to_json(build_content_reader(("path", "properties.user_id")).read(message).masked_message)
+    assert exported["headers"]["x-warren-user-id"]["value"] == MASK
+
+
 def test_any_part_of_a_flattened_key_can_be_sensitive() -> None:
     document = {"customer.street[0]": "12 Main", "billing.card_holder[name]": "Bob Ray"}
     assert mask_json(document, *PRESET_RULES) == dict.fromkeys(document, MASK)

@@ -31,6 +31,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, Field, Table
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp10.message import update_original
 from brokers.rabbitmq.amqp10.sections import SECTION_NAMES
+from brokers.rabbitmq.dead_letters.deaths import FIRST_USER
 
 _TEXT_PROPERTIES: Final = ("correlation_id", "reply_to", "message_id", "type", "user_id", "app_id", "cluster_id")
 # RabbitMQ's own headers name only queues, exchanges and reasons, apart from the routing keys in x-death.
@@ -126,6 +127,8 @@ def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, 
 def _list_header_paths(rules: Rules, properties: codec.Properties) -> tuple[Path, ...]:
     """Some fields of an AMQP 1.0 message are headers whose names start with their section's."""
     paths = _get_masking_paths_for_message_part(rules, "headers")
+    if ("properties", normalize_field_name("user_id")) in rules.paths:
+        paths += ((normalize_field_name(FIRST_USER.decode()),),)
     if properties.amqp10 is None:
         return paths
     sections = [normalize_field_name(name.decode()) for name in SECTION_NAMES.values()]
