@@ -1,6 +1,5 @@
 """The gateway view, which authenticates management API requests and forwards the permitted ones."""
 
-import binascii
 from base64 import b64decode
 from http import HTTPStatus
 
@@ -160,7 +159,7 @@ def _authenticate_request(request: HttpRequest) -> User | None:
         return None
     try:
         name, _, token = b64decode(credentials.strip(), validate=True).decode().partition(":")
-    except binascii.Error, UnicodeDecodeError:
+    except ValueError:
         return None
     user = tokens.authenticate_token(token)
     return user if user is not None and user.get_username() == name else None

@@ -58,6 +58,12 @@ def iter_routes(vhost):
         yield method, re.sub(r"\{(\w+)[^}]*\}", lambda found: names.get(found[1], "rabbit"), address), route.needs
 
 
+@pytest.mark.parametrize("header", ["Basic é", "Basic !", "Basic /w==", "Basic w6k6d3JuX8Op", "Bearer wrn_é"])
+def test_malformed_credentials_are_unauthorized(client, header):
+    for path in ("/rabbitmq/shop/api/overview", "/api/v1/brokers", "/metrics"):
+        assert client.get(path, headers={"Authorization": header}).status_code == 401, path
+
+
 def test_user_cannot_read_or_change_another_vhost(any_broker, place, vhost):
     row, theirs, channel = place
     node = any_broker.api("GET", "nodes")[0]["name"]
