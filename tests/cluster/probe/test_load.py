@@ -101,3 +101,16 @@ def test_load_test_records_broker_metrics_and_can_be_stopped(any_broker, vhost):
         worker.join()
     assert api.get(path)["state"] == AuditEntry.objects.get(action="load.run").outcome == "cancelled"
     assert_no_queue(any_broker, vhost)
+
+
+def test_alarm_ends_a_load_test(local_cluster):
+    broker = local_cluster.start(1)
+    row, output = register_test_broker(broker), StringIO()
+    local_cluster.ctl("set_vm_memory_high_watermark", "0")
+    call_command("load", row.name, "-r", "20", "-z", "60", stdout=output)
+    run = LoadTestRun(Job.objects.get())
+    assert run.blocked_reason == "low on memory"
+    assert run.elapsed_s < 60
+    assert "A broker alarm ended the test." in run.job.detail
+    assert "low on memory" in output.getvalue()
+    assert_no_queue(broker, "%2F")

@@ -48,13 +48,16 @@ def _run_test_and_record_metrics(running: RunningJob, broker: Broker, load: Load
             total.add(tally)
             seconds.append(asdict(tally.compute_metrics(1, with_confirms=bool(load.window))))
             figures = asdict(total.compute_metrics(elapsed_s, with_confirms=bool(load.window)))
-            if elapsed_s % _BROKER_EVERY_S == 0 or elapsed_s == load.seconds:
+            if elapsed_s % _BROKER_EVERY_S == 0 or elapsed_s == load.seconds or total.blocked:
                 running.progress["broker"] = _read_broker_metrics_since(broker, began_ms)
             running.save_progress(
                 counts={"elapsed_s": elapsed_s, "total": figures, "blocked": total.blocked},
                 progress={"seconds": seconds},
             )
             running.raise_if_stop_requested()
+            if total.blocked:
+                # An alarm blocks every publisher, and deleting the test's queue can clear it.
+                break
     running.detail = summarize_load_test(total, load)
 
 
@@ -62,6 +65,8 @@ def summarize_load_test(total: ClientCounters, load: LoadTestSettings) -> str:
     """Return a summary of a load test that says what happened to every sent message."""
     received = total.deliveries.total()
     parts = [f"Sent {total.sent:,} messages and received {received:,}."]
+    if total.blocked:
+        parts.append("A broker alarm ended the test.")
     if total.nacked:
         parts.append(f"The broker rejected {total.nacked:,}.")
     if (rest := total.sent - received - total.nacked) > 0:
