@@ -5,7 +5,8 @@ import math
 import pytest
 from django.template.loader import render_to_string
 
-from brokers.alerts.models import AlertPhase
+from brokers.alerts.evaluation.evaluate import evaluate_rules
+from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.core.clock import now_ms
 from brokers.detection.analysis.filling import estimate_seconds_until_full
 from brokers.findings.codes import Code
@@ -245,6 +246,17 @@ def test_queue_is_not_stalled_if_warren_is_its_only_consumer() -> None:
         assert "not acking" not in text
     stalled_page = Page.open(client, f"/brokers/{broker.pk}/queues", state="stalled").text
     assert [name for name in consumers if name in stalled_page] == ["shared", "released"]
+
+
+def test_rule_on_stalls_skips_a_queue_that_only_warren_reads() -> None:
+    broker = make_broker("shop")
+    Rule.objects.all().delete()
+    Rule.objects.create(name="Stalled", kind="queue", measure="consumer_state", states=["stalled"], changed_ms=1)
+    QueueHold.objects.create(broker=broker, vhost="a", queue="scanned", claimed_until_ms=now_ms() + 600_000)
+    stalled = {"ready": 5, "unacked": 100, "consumers": 1, "consumer_state": ConsumerState.STALLED}
+    append_snapshot(broker, {Kind.QUEUE: [snapshot_queue("a", name, **stalled) for name in ("scanned", "hung")]})
+    evaluate_rules(broker.pk)
+    assert list(Alert.objects.values_list("object", flat=True)) == ["hung"]
 
 
 def test_queue_that_is_down_is_critical() -> None:

@@ -22,7 +22,7 @@ from brokers.alerts.evaluation.state_machine import (
 from brokers.alerts.models import Watch
 from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule, EnabledRule, load_enabled_rules
 from brokers.alerts.rules.selection import RemovedObjects, RuleMatchCache, add_out_of_scope_objects, merge_object_ids
-from brokers.alerts.values.rule_values import RuleSampleReader
+from brokers.alerts.values.rule_values import RuleSampleReader, drop_stalls_of_own_reads
 from brokers.alerts.values.samples import MetricSamples
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
@@ -180,6 +180,8 @@ def _evaluate_rule(
         return _RuleResult(before, error=str(error))
     if rule.condition.sum and rule.scope.kind is Kind.QUEUE and selections.has_down_queue(slots, objects):
         moments = drop_inconclusive_sums(rule, moments)
+    if rule.measure == "consumer_state":
+        moments = drop_stalls_of_own_reads(reader.broker_id, moments)
     removed = selections.get_removed_objects(rule.scope.kind, objects)
     # After a change of metric, an object that doesn't have the new one would never recover.
     unconfirmed = before.slots[np.isnan(before.peak) & (before.missing == Missing.NO)]

@@ -21,6 +21,7 @@ from brokers.alerts.values.problem_flags import PROBLEMS, compute_problem_flags
 from brokers.alerts.values.samples import MetricSamples
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.derive import compute_rolling_slope
 from brokers.metrics.read import SeriesByObject, UnknownMetricError, read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
@@ -29,6 +30,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.usual_range.method import compute_ratio_to_usual_bound
 from brokers.metrics.usual_range.read import get_usual_range_for_objects
+from brokers.status.summary import summarize_snapshot
 
 # In live evaluation, this much earlier history is enough to compute most rates.
 LIVE_MS = 30_000
@@ -244,6 +246,16 @@ def compute_ratios_to_usual_range(
     usual = get_usual_range_for_objects(broker_id, rule.scope.kind, moments.slots, rule.measure, start_ms, end_ms)
     low, high = usual.get_bounds_at(moments.times_ms)
     return compute_ratio_to_usual_bound(moments.values, low if below else high, metric.unit, below=below)
+
+
+def drop_stalls_of_own_reads(broker_id: int, states: MetricSamples) -> MetricSamples:
+    """A queue's consumer state is unknown while it is stalled only because Warren is reading it."""
+    is_stalled = states.values == ConsumerState.STALLED
+    snapshot = get_latest_snapshot(broker_id) if is_stalled.any() else None
+    if snapshot is None:
+        return states
+    is_held = np.isin(states.slots, list(summarize_snapshot(snapshot).held))
+    return MetricSamples(states.times_ms, states.slots, np.where(is_stalled & is_held[:, None], np.nan, states.values))
 
 
 def read_downtime_samples(broker_id: int, after_ms: int, until_ms: int) -> MetricSamples:
