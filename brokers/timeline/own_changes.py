@@ -121,7 +121,9 @@ def _list_affected_objects(action: str, values: Values) -> Iterator[tuple[str, s
     kind, vhost = action.partition(".")[0], values.get("vhost", "")
     if kind == "binding":
         yield vhost, "exchange", values["source"]
-        yield vhost, values.get("destination_type", "queue"), values["destination"]
+        # A URL has only the type's first letter.
+        is_exchange = values.get("destination_type") in {"e", "exchange"}
+        yield vhost, "exchange" if is_exchange else "queue", values["destination"]
     elif kind == "vhost":
         yield vhost, kind, vhost
     elif kind in {"queue", "exchange", "replica", *POLICY_KINDS}:

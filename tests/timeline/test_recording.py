@@ -1,5 +1,7 @@
 """Tests how Warren detects changes on a real broker, and distinguishes them from its own."""
 
+import json
+
 import pika
 import pytest
 
@@ -8,15 +10,17 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.rabbitmq.management.structs import Consumer, Exchange, Queue, QueueRef, Vhost
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.timeline.models import ObservedChange
+from brokers.timeline.models import AffectedObject, ObservedChange
 from brokers.timeline.recorder import record_changes
 from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.models import Role
 from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.operations.actions import operations
 from dashboard.operations.actions.undo import preview_undo, undo_audit_entry
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from tests.brokers.polling.conftest import read
-from tests.support.builders import append_snapshot, make_broker, snapshot_queue
+from tests.integrations.gateway.test_permissions import GatewayClient
+from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
 
@@ -27,6 +31,38 @@ pytestmark = pytest.mark.django_db(transaction=True)
 def list_events(*target):
     found = read_timeline(get_command_line_actor().rights, TimelineTarget(*target)).events
     return [(event.title, event.detail, event.who == "Found on the broker") for event in reversed(found)]
+
+
+@pytest.mark.gate
+def test_declarations_and_bindings_through_the_gateway_are_no_outside_changes(any_broker, vhost, read):
+    shop = register_test_broker(any_broker)
+    tool = GatewayClient(make_user("root", Role.ADMINISTRATOR), shop)
+    any_broker.api("PUT", f"exchanges/{vhost}/audit", {"type": "fanout"})
+    any_broker.api("PUT", f"queues/{vhost}/mails", {"durable": True})
+    read(shop)
+    for method, path, body in (
+        ("PUT", f"queues/{vhost}/orders", {"durable": True}),
+        ("PUT", f"exchanges/{vhost}/events", {"type": "topic"}),
+        ("POST", f"bindings/{vhost}/e/events/q/mails", {"routing_key": "mail"}),
+        ("POST", f"bindings/{vhost}/e/events/e/audit", {"routing_key": "all"}),
+    ):
+        assert tool.call(method, path, json.dumps(body)).status_code == 201
+    any_broker.api("PUT", f"queues/{vhost}/outside", {"durable": True})
+    read(shop)
+    events = list_events(shop.pk, vhost)
+    assert [title for title, _, is_outside in events if is_outside] == ["Queue outside declared"]
+    assert len(events) == 5
+
+    with any_broker.connect(vhost) as amqp:
+        any_broker.api("PUT", f"exchanges/{vhost}/dlx", {"type": "fanout"})
+        channel = amqp.channel()
+        channel.queue_bind("mails", "dlx", "dead")
+        channel.queue_declare("work", durable=True, arguments={"x-dead-letter-exchange": "dlx"})
+        channel.confirm_delivery()
+        channel.basic_publish("", "work", b"x")
+    recorded = AffectedObject.objects.count()
+    assert tool.call("DELETE", f"bindings/{vhost}/e/dlx/q/mails/dead").status_code >= 400
+    assert AffectedObject.objects.count() == recorded
 
 
 @pytest.mark.gate

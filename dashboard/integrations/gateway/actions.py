@@ -29,6 +29,8 @@ _PERMISSIONS: Final = {"replay": Permission.REPLAY, "purge": Permission.PURGE, "
 # A margin over the cost of an unacked message, because the management API also encodes each message as JSON.
 _GET_COST: Final = 3
 _REMOVALS: Final = frozenset({"queue.purge", "queue.delete", "vhost.delete"})
+# Polling records the other changes, because only it knows a policy's old settings or a deleted exchange's bindings.
+_RECORDED: Final = _REMOVALS | {"vhost.set", "queue.declare", "exchange.declare", "binding.add", "binding.delete"}
 _EMPTIES: Final = frozenset({"queue.purge", "queue.delete", "messages.get"})
 
 
@@ -74,12 +76,16 @@ def send_and_audit_broker_request(
                 check_no_active_replay(broker, vhost, names["name"])
                 suspend_auto_scans(broker.pk, vhost, names["name"])
                 suspend_collecting(broker.pk, vhost, names["name"])
-            if route.action in _REMOVALS:
+            if route.action in _RECORDED:
                 record_affected_object(broker, done.entry_id, route.action, {"vhost": vhost, **names})
             notes: list[str] = []
             steps = _list_steps(route.action, names, body)
             with change_access(broker, steps, done.entry_id, notes.append, author=GATEWAY):
-                answer = call()
+                try:
+                    answer = call()
+                except ActionRefusedError:
+                    delete_affected_object_records(done.entry_id, 0)
+                    raise
             done.detail = " ".join((f"RabbitMQ answered {answer.status}.", *notes))
             if answer.status >= HTTPStatus.BAD_REQUEST:
                 if answer.status < HTTPStatus.INTERNAL_SERVER_ERROR:
