@@ -15,6 +15,7 @@ from brokers.messages.follow.poll_metrics import add_collected_metrics
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.store.contents import erase_messages
 from brokers.messages.store.storage import insert_messages
+from brokers.metrics.collected import get_value_with_collected, read_metrics_with_collected
 from brokers.metrics.consumer_states.pace_store import load_learned_paces
 from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.exits.readings import COUNTERS
@@ -84,7 +85,9 @@ class Site:
         for name in () if self.has_counters else COUNTERS:
             columns[name][self.row] = np.nan
         table = Table(self.tables[Kind.QUEUE].slots, {name: values[self.order] for name, values in columns.items()})
-        snapshot = Snapshot(self.start_ms + second * 1000, {**self.tables, Kind.QUEUE: table})
+        sums = {name: columns[name].sum(keepdims=True) for name in ("ready", "unacked")}
+        totals = {kind: Table(np.zeros(1, np.uint32), sums) for kind in (Kind.VHOST, Kind.BROKER)}
+        snapshot = Snapshot(self.start_ms + second * 1000, {**totals, Kind.QUEUE: table})
         snapshot = add_derived_columns(self.broker.pk, snapshot, self.directory, PollInputs(last=self.last))
         self.last = add_collected_metrics(self.broker, snapshot, self.directory, self.last)
         save_snapshot(self.broker.pk, self.last, 10_000)
@@ -165,6 +168,27 @@ def test_purge_is_still_reported_but_emptying_the_archive_is_not(is_purged: bool
     record = DetectorRecord.objects.get(detector="disappearances")
     assert len(load_findings(site.broker.pk, record.detector, record.revision)) == is_purged
     assert ("deep", "parked", "ended") in site.list_reports()
+
+
+@pytest.mark.parametrize("kind", [Kind.VHOST, Kind.BROKER])
+def test_rules_on_totals_count_collected_messages(kind: Kind) -> None:
+    Rule.objects.all().delete()
+    for measure, above in (("ready", 2500), ("total", 2500), ("growth", 5)):
+        make_rule(name=measure, kind=kind, measure=measure, above=above, resolve_after_ms=0)
+    make_rule(name="counted twice", kind=kind, above=4500)
+    load, start_ms = Workload(fail(0.4)), now_ms() - SECONDS * 1000
+    site = Site(load, "parked", start_ms)
+    for second, columns in iter_polls(load, 300):
+        if second == 120:
+            site.start_collecting()
+        site.poll(second, columns)
+    assert site.get("ready") < 30
+    alerts = Alert.objects.values_list("rule__name", "state")
+    assert sorted(alerts) == [("growth", "firing"), ("ready", "firing"), ("total", "firing")]
+    snapshot = get_latest_snapshot(site.broker.pk)
+    assert BACKLOG < get_value_with_collected(snapshot, kind, 0, "ready") < 4500
+    history = read_metrics_with_collected(site.broker.pk, kind, [0], ["ready"], start_ms, now_ms(), step_ms=60_000)
+    assert BACKLOG <= np.nanmin(history.low["ready"]) <= np.nanmax(history.high["ready"]) < 4500
 
 
 def test_removing_the_oldest_message_does_not_restart_the_age() -> None:
