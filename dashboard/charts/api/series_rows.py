@@ -23,15 +23,13 @@ from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
 from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest
 from dashboard.common.api.metric_names import get_metric_unit
 from dashboard.core.api.schemas import format_timestamp, serialize_number, serialize_number_or_infinity
+from dashboard.core.csv_format import escape_spreadsheet_formula
 
 logger = logging.getLogger(__name__)
 
 # Values read and rows written per chunk, which takes about 10 MB of memory and 50 ms.
 PIECE_VALUES = 500_000
 PIECE_ROWS = 5_000
-# Characters that start a spreadsheet formula, even after leading whitespace, including their full-width forms.
-_FORMULA = ("=", "+", "-", "@", "\uff1d", "\uff0b", "\uff0d", "\uff20")
-_BLANKS_THAT_COUNT = ("\t", "\r", "\n")
 _LOW, _HIGH = "_low", "_high"
 
 
@@ -257,12 +255,6 @@ class _CsvWriter:
     def encode_footer(self, _count: int, _resolution_ms: int) -> bytes:
         # CSV has no footer. A normal end of the transfer shows that the export is complete.
         return b""
-
-
-def escape_spreadsheet_formula(text: str) -> str:
-    """Prefix text with an apostrophe if a spreadsheet would treat it as a formula."""
-    bad = text.startswith(_BLANKS_THAT_COUNT) or text.lstrip().startswith(_FORMULA)
-    return f"'{text}" if bad else text
 
 
 def _get_name_fields(kind: Kind, named: ObjectName) -> dict[str, str]:

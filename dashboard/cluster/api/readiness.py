@@ -13,7 +13,7 @@ from brokers.cluster.readiness.checks import AffectedKind
 from brokers.cluster.readiness.releases import format_release
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
-from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
+from dashboard.charts.api.series_rows import encode_csv
 from dashboard.cluster.queries.readiness.report import (
     BrokerUnreadableError,
     InvalidUpgradeTargetError,
@@ -25,6 +25,7 @@ from dashboard.cluster.queries.readiness.report import (
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_media_types
 from dashboard.core.api.schemas import Moment, Text, build_json_response, format_timestamp
+from dashboard.core.csv_format import escape_spreadsheet_formula
 
 router = Router(tags=["brokers"])
 _CSV_HEADER = ("effect", "since", "finding", "title", "kind", "vhost", "name", "detail", "team", "consequence", "fix")

@@ -15,12 +15,13 @@ from brokers.jobs.models import Job
 from brokers.messages.ledger.ledger import MessageOutcome
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import build_download_response
-from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
+from dashboard.charts.api.series_rows import encode_csv
 from dashboard.common.confirmations.api import PreviewOut
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.core.api.schemas import Page, build_page
 from dashboard.core.config.base_path import API_ROOT
+from dashboard.core.csv_format import escape_spreadsheet_formula
 from dashboard.messages.actions import replay_controls, replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_choices import answer_that_consumer_doesnt_retry

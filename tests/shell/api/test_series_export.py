@@ -24,10 +24,10 @@ from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
 from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest
 from dashboard.charts.api.series_rows import (
     SeriesExport,
-    escape_spreadsheet_formula,
     generate_export,
     split_into_chunks,
 )
+from dashboard.core.csv_format import escape_spreadsheet_formula
 from tests.shell.api.conftest import Api, check_problem, make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.cases import all_cases
@@ -132,7 +132,7 @@ def test_accept_header_selects_the_format(admin: Api, shop: Broker, accept: str,
 
 def test_csv_escapes_names_that_look_like_formulas(admin: Api) -> None:
     broker = make_broker()
-    names = ["=HYPERLINK(1)", "+1", "-1", "@x", "\tx", " =1", "＝1", 'a"b,c', "line\nend", "plain"]
+    names = ["=HYPERLINK(1)", "+1", "-1", "@x", "\tx", " =1", "＝1", "|calc", "%x", 'a"b,c', "line\nend", "plain"]
     append_snapshot(broker, {Kind.QUEUE: [SnapshotObject("=v", name, {"ready": -1.5}) for name in names]})
     told = table(admin, broker, kind="queue", metrics="ready")
     found = [row["name"] for row in told]
@@ -140,7 +140,7 @@ def test_csv_escapes_names_that_look_like_formulas(admin: Api) -> None:
     assert {row["ready"] for row in told} == {"-1.5"}
     assert set(found) == {
         *("'=HYPERLINK(1)", "'+1", "'-1", "'@x", "'\tx", "' =1", "'＝1"),
-        *('a"b,c', "line\nend", "plain"),
+        *("'|calc", "'%x", 'a"b,c', "line\nend", "plain"),
     }
     _, *rows_told, _ = lines(admin, broker, kind="queue", metrics="ready")
     assert {row["name"] for row in rows_told} == set(names)
