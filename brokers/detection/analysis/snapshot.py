@@ -92,15 +92,14 @@ def _run_steps(summary: SnapshotSummary, lost_before: Mapping[int, float], befor
     run = PartRun(snapshot.broker_id, summary.failed)
     checks = QueueChecks(snapshot, lost_before, summary.held)
     groups = checks.group_unhealthy_queues(run)
-    troubles = tuple(group for own in groups.values() for group in own)
-    traced = run.call(Step.DEAD_LETTERS, lambda: _trace_dead_letters(summary, troubles, before), default=None) or {}
+    traced = run.call(Step.DEAD_LETTERS, lambda: _trace_dead_letters(summary, groups, before), default=None) or {}
     if Step.DEAD_LETTER_SUMMARY in run.failed:
         run.failed |= {Step.DEAD_LETTERS.value}
     slots = snapshot.table(Kind.QUEUE).slots
     return HealthAnalysis(
         nodes=summary.nodes,
         vhosts=summary.vhosts,
-        queues=troubles,
+        queues=tuple(group for own in groups.values() for group in own),
         groups=groups,
         lost={int(slots[row]): rate for row, rate in checks.lost.items()},
         filling={int(slots[row]): seconds for row, seconds in checks.filling.items()},
@@ -114,12 +113,17 @@ def _run_steps(summary: SnapshotSummary, lost_before: Mapping[int, float], befor
 
 
 def _trace_dead_letters(
-    current: SnapshotSummary, troubles: Sequence[QueueGroup], before: HealthAnalysis
+    current: SnapshotSummary, groups: Mapping[Step, Sequence[QueueGroup]], before: HealthAnalysis
 ) -> dict[int, DeadLetterGrowth]:
     grown = {slot: count for summary in current.dead_letters for slot, count in summary.grown_by_slot.items()}
     if not grown:
         return {}
-    reported = {slot for group in troubles if group.state is not ConsumerState.STARVED for slot in group.members}
+    reported: set[int] = set()
+    for step, own in groups.items():
+        for group in own:
+            # A low prefetch limit alone is only a notice.
+            if step is not Step.CONSUMERS or group.state is not ConsumerState.STARVED:
+                reported |= group.members
     return trace_dead_letter_growth(load_exit_history(current.snapshot), grown, reported, before.dead_letter_sources)
 
 

@@ -12,11 +12,14 @@ from brokers.alerts.rules.document import RuleDocument, document_to_rule
 from brokers.core.by_broker import clear_broker_caches
 from brokers.core.clock import now_ms
 from brokers.core.text.queue_links import build_queue_url
+from brokers.detection.analysis.queue_checks import QueueChecks
+from brokers.detection.analysis.queue_groups import QueueGroup
 from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
 from brokers.findings.silences.models import Silence
 from brokers.messages.reading.queue_lock import lock_queue
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.lag.time_lag import LagSource
 from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
@@ -26,6 +29,7 @@ from brokers.metrics.series.store import save_snapshot
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex, ObjectName, save_object_details_and_deletions
+from brokers.status.steps import Step
 from dashboard.accounts.models import Role
 from dashboard.alerts.queries.thresholds import build_metric_choices
 from dashboard.integrations.prometheus.broker_metrics import find_indices_of_unhealthiest_queues
@@ -103,6 +107,16 @@ def test_trickle_or_fixed_failure_is_a_notice_with_its_source(load: Workload) ->
     slots = dict(BrokerObject.objects.filter(kind="queue").values_list("name", "slot"))
     assert list_warnings() == []
     assert analyze_snapshot(get_latest_snapshot(broker.pk)).dead_letter_sources == {slots["parked"]: (slots["work"],)}
+
+
+@pytest.mark.parametrize(("step", "is_reported"), [(Step.FILLING, True), (Step.CONSUMERS, False)])
+def test_growth_needs_no_warning_if_its_starved_source_has_one(monkeypatch, step: Step, is_reported: bool) -> None:
+    broker = poll(Workload(fail(1), burst_every_s=200, speed=999))
+    slots = dict(BrokerObject.objects.filter(kind="queue").values_list("name", "slot"))
+    group = QueueGroup(frozenset({slots["work"]}), ConsumerState.STARVED, 100)
+    monkeypatch.setattr(QueueChecks, "group_unhealthy_queues", lambda *_: {step: [group]})
+    clear_broker_caches()
+    assert (slots["parked"] in analyze_snapshot(get_latest_snapshot(broker.pk)).dead_letter_notices) == is_reported
 
 
 def test_trickle_stays_a_notice_when_its_sources_lose_their_route(clock) -> None:
