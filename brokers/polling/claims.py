@@ -92,7 +92,7 @@ def claim_poll(broker_id: int, now_ms: int, poll_type: PollType = PollType.METRI
     cadence_ms = max(stretched_ms, asked_s * 1000) if poll_type is PollType.METRICS else DEFINITIONS_INTERVAL_MS
     lease = _build_lease(broker_id, generate_token(), poll_type)
     # The condition includes the old due time, so a poll that has just finished isn't repeated.
-    where = _build_filter_for_unpaused_broker(broker_id) & Q((due_field, due_ms))
+    where = match_broker(broker_id, paused=False) & Q((due_field, due_ms))
     changes = {due_field: compute_next_due_ms(due_ms, now_ms, cadence_ms)}
     if not lease.acquire(now_ms, where, changes, LONGEST_CLAIM_MS // 2):
         return None
@@ -164,21 +164,20 @@ def _build_lease(broker_id: int, token: str, poll_type: PollType) -> Lease:
 def _select_claimed(broker_id: int, token: str, now_ms: int, poll_type: PollType) -> QuerySet[PollState]:
     prefix = _LEASE_PREFIXES[poll_type]
     held = Q((f"{prefix}claim", token), (f"{prefix}claimed_until_ms__gt", now_ms))
-    return PollState.objects.filter(_build_filter_for_unpaused_broker(broker_id), held)
+    return PollState.objects.filter(match_broker(broker_id, paused=False), held)
 
 
 def _build_unclaimed_filter(poll_type: PollType, now_ms: int) -> Q:
     return build_available_lease_filter(now_ms, LONGEST_CLAIM_MS // 2, _LEASE_PREFIXES[poll_type])
 
 
-def _build_filter_for_unpaused_broker(broker_id: int) -> Q:
-    """Return a filter that matches a broker's PollState unless the broker is paused.
+def match_broker(broker_id: int, **fields: object) -> Q:
+    """Return a filter that matches a broker's PollState if the broker has these field values.
 
-    Don't simplify this to a `broker__paused` lookup, because two dispatchers could then claim the same poll. In an
-    UPDATE with a join, Django moves all conditions into a subquery, which PostgreSQL doesn't recheck after waiting for
-    a row lock.
+    Don't simplify this to `broker__` lookups, because two workers could then both act on one claim. In an UPDATE with
+    a join, Django moves all conditions into a subquery, which PostgreSQL doesn't recheck after waiting for a row lock.
     """
-    return Q(broker_id=broker_id, broker_id__in=Broker.objects.filter(id=broker_id, paused=False).values("id"))
+    return Q(broker_id=broker_id, broker_id__in=Broker.objects.filter(id=broker_id, **fields).values("id"))
 
 
 def _create_missing_poll_states() -> None:

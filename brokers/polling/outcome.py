@@ -11,7 +11,7 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.metrics.series import store
 from brokers.metrics.series.metrics import Kind
-from brokers.polling.claims import expedite_definitions_refresh
+from brokers.polling.claims import expedite_definitions_refresh, match_broker
 from brokers.polling.fetching.capability_cache import (
     decode_capabilities,
     update_capabilities_after_failed_poll,
@@ -185,9 +185,7 @@ def _update_state_and_release_claim(poll: PollContext, **fields: object) -> None
     broker's URL, so the poll's data could belong to a different broker.
     """
     claimed = PollState.objects.filter(
-        broker_id=poll.broker.id,
-        broker__paused=False,
-        broker__revision=poll.broker.revision,
+        match_broker(poll.broker.id, paused=False, revision=poll.broker.revision),
         claim=poll.token,
         claimed_until_ms__gt=clock.now_ms(),
     )

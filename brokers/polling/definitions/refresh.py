@@ -23,7 +23,7 @@ from brokers.metrics.series import store
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.signals import definitions_fetched
-from brokers.polling.claims import PollType, is_claim_valid, release_claim
+from brokers.polling.claims import PollType, is_claim_valid, match_broker, release_claim
 from brokers.polling.definitions.clients import Client
 from brokers.polling.definitions.dead_letter_overrides import load_broker_overrides
 from brokers.polling.definitions.fetch import BrokerDefinitions, fetch_definitions
@@ -238,8 +238,7 @@ def _raise_if_claim_lost(broker: Broker, token: str) -> None:
 def _finish_refresh(broker: Broker, token: str, **fields: object) -> PollOutcome:
     """Save the result and release the claim in one UPDATE. If this worker has lost its claim, nothing is saved."""
     claimed = PollState.objects.filter(
-        broker_id=broker.id,
-        broker__revision=broker.revision,
+        match_broker(broker.id, revision=broker.revision),
         definitions_claim=token,
         definitions_claimed_until_ms__gt=clock.now_ms(),
     )

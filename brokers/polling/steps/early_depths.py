@@ -1,6 +1,7 @@
 """Publishes a poll's queue depths while its slower metrics are still being fetched."""
 
 from brokers.metrics.series.early_depths import encode_early_depths
+from brokers.polling.claims import match_broker
 from brokers.polling.fetching.prometheus_recheck import has_start_time_changed
 from brokers.polling.models import PollState
 from brokers.polling.pacing.plan import PollPlan
@@ -31,7 +32,7 @@ def publish_early_depths(poll: PollContext, plan: PollPlan, depths: Scrape) -> N
         return
     built = build_snapshot(depths, get_label_cache(broker.id), CounterBaseline(), plan.reading)
     claimed = PollState.objects.filter(
-        broker_id=broker.id, broker__paused=False, broker__revision=broker.revision, claim=poll.token
+        match_broker(broker.id, paused=False, revision=broker.revision), claim=poll.token
     )
     claimed.update(early_depths=encode_early_depths(built.frame), early_depths_ms=depths.at_ms)
 

@@ -1,15 +1,19 @@
 """Tests for poll claims: exclusivity, scheduling and expiry."""
 
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from django.db import connection
+from django.test.utils import CaptureQueriesContext
 from hypothesis import given
 from hypothesis import strategies as st
 
+from brokers.core.clock import now_ms
 from brokers.jobs.periodic.runner import run_task
-from brokers.polling import claims, tasks
+from brokers.polling import claims, outcome, tasks
 from brokers.polling.claims import PollType
+from brokers.polling.definitions import refresh
 from brokers.polling.models import PollState
 from brokers.registry import services
 from brokers.registry.models import Broker
@@ -110,6 +114,16 @@ def test_only_one_concurrent_dispatcher_wins_a_claim() -> None:
         for round_ in range(_ROUNDS):
             PollState.objects.filter(broker=shop).update(next_due_ms=0, claim="", claimed_until_ms=0)
             assert sum(pool.map(try_claim, range(16))) == 1, f"round {round_}"
+
+
+def test_results_are_saved_without_a_join(shop: Broker) -> None:
+    """PostgreSQL wouldn't recheck the claim after waiting for the row's lock."""
+    claims.list_broker_ids_due_for_poll(now_ms())
+    metrics, definitions = (claims.claim_poll(shop.id, now_ms(), poll_type) for poll_type in PollType)
+    with CaptureQueriesContext(connection) as queries:
+        outcome._update_state_and_release_claim(SimpleNamespace(broker=shop, token=metrics.token))
+        assert refresh._finish_refresh(shop, definitions.token) is outcome.PollOutcome.STORED
+    assert [("JOIN" in query["sql"]) for query in queries] == [False, False]
 
 
 def test_dispatch_is_skipped_while_another_is_running(shop: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
