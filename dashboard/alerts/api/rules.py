@@ -87,7 +87,7 @@ def get_rule(request: HttpRequest, rule_id: int) -> dict[str, Any]:
     summary="Update an alert rule",
 )
 def change_rule(request: HttpRequest, rule_id: int, body: RuleDocument) -> dict[str, Any]:
-    """Replace an alert rule. If you change what the rule monitors or its condition, its open alerts are resolved."""
+    """Replace an alert rule. Its alerts stay open if they still apply, unless you change `kind` or `sum`."""
     rule = acting.save_rule(get_api_actor(request), body, _get_rule_or_404(request, rule_id))
     return serialize_rule(rule) | {"warnings": list_rule_warnings(body)}
 
