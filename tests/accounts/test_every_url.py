@@ -5,7 +5,6 @@ The URLs come from the resolver. A new one fails until routes/stored_data.py has
 
 import datetime as dt
 import re
-from contextlib import suppress
 from urllib.parse import unquote_plus
 
 import pytest
@@ -135,11 +134,13 @@ def test_member_of_another_team_sees_no_messages(site: Site, kind: str) -> None:
 def test_live_updates_show_no_messages_of_another_team(site: Site) -> None:
     rights = load_rights(site.add_team_member(owns_queue=False).user)
     ids = {"broker": site.values["brokers"], "replay": site.values["replays"], "key": site.values["problems"]}
-    views = []
-    for topic in TOPICS.values():
-        with suppress(SubscriptionRefused):
+    views, refused = [], set()
+    for name, topic in TOPICS.items():
+        try:
             views.append(topic.view(rights, ids | {"vhost": VHOST, "name": QUEUE}, dt.UTC, now_ms()))
-    assert len(views) >= len(TOPICS) - 3
+        except SubscriptionRefused:
+            refused.add(name)
+    assert refused == {"list"}, "Only this topic needs a parameter that it didn't get."
     assert not CONTENT.search(repr(views))
 
 

@@ -45,8 +45,8 @@ def score_warren(workload: Workload, observer: Observer) -> Score:
     shown = [
         one for one in _list_warnings(observer) if workload.is_scored(one["at_s"]) and _is_problem_about(workload, one)
     ]
-    for allowed in [one for one in sent if one["severity"] == "warning"][: workload.allowed_warnings]:
-        sent.remove(allowed)
+    if expected := [one for one in sent if (one["severity"], one["rule"]) == ("warning", workload.expected_warning)]:
+        sent.remove(expected[0])
     after = [one for one in sent if workload.is_broken(one["at_s"])]
     owned = [one for one in after if one["channel"] == (FALLBACK if workload.to_fallback else workload.team)]
 

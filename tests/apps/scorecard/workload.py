@@ -86,8 +86,8 @@ class Workload:
     loses: bool = False
     # It already destroyed a few before its fault.
     lost_before: bool = False
-    # How many warnings a healthy workload may send.
-    allowed_warnings: int = 0
+    # The title of the one warning that a healthy workload may send, because it really destroys messages.
+    expected_warning: str = ""
     # Only this period is scored, because other workloads take nodes down.
     from_s: float = 0
     until_s: float = math.inf

@@ -97,8 +97,10 @@ def test_messages_on_short_lived_channels_are_all_counted(
     leave = CHURN | BROKER_WIDE | (BY_EXCHANGE if broker.release < (4, 0) else frozenset())
     poll_until_settled(row, tick, lambda: find_count_mismatches(load.sent, tally.update_sums(), leave=leave))
     found = find_count_mismatches(load.sent, tally.update_sums(), leave=leave)
-    if found and (told := _find_undercounted_queues(broker, vhost, load)):
-        pytest.skip(f"RabbitMQ itself has lost count of {told}")
+    # A count is right if it is the one that RabbitMQ reported.
+    for name, counts in _find_undercounted_queues(broker, vhost, load).items():
+        if found.get(f"queue {name} published") == counts:
+            del found[f"queue {name} published"]
     assert found == {}, PollState.objects.get(broker=row).unknown
     assert load.sent["vhost", vhost, "returned"] == load.sent["vhost", vhost, "dropped"] == 3 * load.rounds
     # Broker totals include other tests' traffic, so they are at least what was sent here.

@@ -8,7 +8,7 @@ from tests.apps.scorecard.workload import Setup, Suite
 QUIET = Suite(Setup("quiet", nodes=3, has_balancer=True, duration_s=840))
 _FAULT_S = 240
 _add_requeuing = partial(QUIET.add, fault_s=_FAULT_S, forbidden=(r"\blost\b|losing",))
-_add_routine = partial(QUIET.add, allowed_warnings=1, loses=True)
+_add_routine = partial(QUIET.add, loses=True)
 
 
 @QUIET.add("invoices", fault_s=_FAULT_S, deadline_s=420, cause=("losing rejected", "invoices.work"), loses=True)
@@ -41,7 +41,7 @@ def crashes_without_an_ack(app: Application) -> None:
     _crash_repeatedly(app, queue, None)
 
 
-@QUIET.add("thumbs", allowed_warnings=1, forbidden=(r"\blost\b|losing",))
+@QUIET.add("thumbs", forbidden=(r"\blost\b|losing",))
 def crashes_between_acks(app: Application) -> None:
     app.fault_s = _FAULT_S
     app.publish(queue := app.declare())
@@ -73,14 +73,14 @@ def _run_test(app: Application, suffix: str) -> str:
     return queue
 
 
-@_add_routine("builds")
+@_add_routine("builds", expected_warning="Queue deleted with messages")
 def ci_deletes_queues_from_the_start(app: Application) -> None:
     app.declare("dlq")
     for number in app.repeat(120, first=-40):
         app.api("DELETE", f"queues/{app.vhost}/{_run_test(app, f'run-{number}')}")
 
 
-@_add_routine("checks")
+@_add_routine("checks", expected_warning="Queue emptied")
 def ci_purges_the_same_queue(app: Application) -> None:
     app.declare("dlq")
     for _ in app.repeat(120, first=-25):
@@ -95,11 +95,11 @@ def _push_to_device(app: Application, first: float, offline_s: float) -> None:
         app.run_consumer(queue, until=app.now + 80)
 
 
-@_add_routine("phones", cycle_s=420)
+@_add_routine("phones", cycle_s=420, expected_warning="Losing expired messages")
 def device_is_regularly_offline(app: Application) -> None:
     _push_to_device(app, 100, 100)
 
 
-@_add_routine("watches", cycle_s=420)
+@_add_routine("watches", cycle_s=420, expected_warning="Losing expired messages")
 def device_is_mostly_offline(app: Application) -> None:
     _push_to_device(app, 160, 150)

@@ -83,7 +83,7 @@ def ci_purges_and_deletes_queues(app: Application) -> None:
         app.spawn(partial(build, number))
 
 
-@_add("sandbox", allowed_warnings=1, loses=True)
+@_add("sandbox", expected_warning="Queue emptied", loses=True)
 def developer_purges_an_old_queue(app: Application) -> None:
     def experiment() -> None:
         app.send(queue, 50)
