@@ -23,6 +23,7 @@ from benchmarks.support.baseline import (
 )
 from brokers.rabbitmq.prometheus import exposition
 from brokers.rabbitmq.prometheus.incremental_parser import IncrementalParser
+from brokers.registry.settings import BrokerInput
 from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode
 
 _BUSY_SHARES = (0.01, 0.1, 0.5)
@@ -98,9 +99,7 @@ def _measure_polls(folder: str, queues: int, polls: int, is_plain: bool) -> list
     chance, medians, failures = random.Random(1), [], []
     with _PreparedCluster() as cluster:
         declared = [cluster.declare(f"bench.{n % 97:02d}.queue-{n:05d}", consumers=1) for n in range(queues)]
-        broker = services.add_broker(
-            services.BrokerInput(name="a", management_url=cluster.url(), username="a", password="a")
-        )
+        broker = services.add_broker(BrokerInput(name="a", management_url=cluster.url(), username="a", password="a"))
         PollState.objects.get_or_create(broker=broker)
         for share in _BUSY_SHARES:
             busy, took = chance.sample(declared, int(share * queues)), []

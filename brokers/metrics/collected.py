@@ -8,13 +8,13 @@ import numpy as np
 
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.derive import Values
-from brokers.metrics.read import SeriesByObject, read_metrics_by_object
+from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.series.codec import CorruptSnapshotError, list_column_names
 from brokers.metrics.series.collected import COLLECTED, SUBSTITUTES, include_collected
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot
-from brokers.metrics.series.read import DEFAULT_POINTS
+from brokers.metrics.series.read import DEFAULT_POINTS, SeriesByObject
 
 
 def get_column_with_collected(snapshot: LatestSnapshot, kind: Kind, name: str) -> Values:

@@ -28,17 +28,6 @@ from brokers.metrics.series.top import (
 )
 from brokers.metrics.streams import select_stream_ids
 
-__all__ = [
-    "RankedObject",
-    "Series",
-    "SeriesByObject",
-    "UnknownMetricError",
-    "rank_objects_by_metric",
-    "read_metrics",
-    "read_metrics_by_object",
-    "read_ranking_values",
-]
-
 # Number of objects read at a time, and number of points per object used for ranking.
 _CHUNK, _COMPARED = 1_000, 60
 

@@ -36,7 +36,6 @@ from brokers.registry.settings import (
 )
 
 # Re-exported from `settings` for callers.
-__all__ = ["BrokerInput", "load_broker_settings"]
 
 _NAME_LENGTH = 80
 _URL_LENGTH = 500

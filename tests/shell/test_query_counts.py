@@ -11,6 +11,7 @@ from brokers.metrics.series.upkeep import maintain_history
 from brokers.polling import claims
 from brokers.polling import tasks as polling
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
 from tests.support.simulated.cluster import simulated_cluster
@@ -28,7 +29,7 @@ def poll(clock, monkeypatch):
     with simulated_cluster("rabbit@a") as cluster:
         queues = [cluster.declare(f"orders-{number}", consumers=1) for number in range(30)]
         login = {"username": "warren", "password": "secret", "cadence_s": 5}
-        broker = services.add_broker(services.BrokerInput(name="shop", management_url=cluster.url(), **login))
+        broker = services.add_broker(BrokerInput(name="shop", management_url=cluster.url(), **login))
         Rule.objects.create(name="Backlog", kind="queue", measure="ready", above=1000, changed_ms=0)
 
         def poll_once(seconds=5):

@@ -24,6 +24,7 @@ import django
 import pytest
 
 from brokers.core.clock import now_ms
+from brokers.registry.settings import BrokerInput
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.installs.downloads import UNAVAILABLE
 from tests.support.rabbitmq.brokers import get_test_broker, list_broker_versions
@@ -172,7 +173,7 @@ def _register_brokers(found: list[tuple[str, str, str]]) -> list[int]:
 
     made = []
     for number, (url, user, password) in enumerate(found):
-        given = services.BrokerInput(name=f"broker-{number}", management_url=url, username=user, password=password)
+        given = BrokerInput(name=f"broker-{number}", management_url=url, username=user, password=password)
         made.append(services.add_broker(given))
     # Raise the budget to keep the requested interval, because simulated brokers respond more slowly than RabbitMQ.
     Broker.objects.update(cadence_s=CADENCE_S, budget_percent=10)

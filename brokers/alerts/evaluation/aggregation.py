@@ -16,9 +16,9 @@ from brokers.alerts.evaluation.state_machine import Slots, look_up_values_by_id
 from brokers.alerts.rules.compiled_rule import CompiledRule
 from brokers.alerts.rules.selection import THE_RULE, RuleScope, merge_object_ids
 from brokers.alerts.values.samples import MetricSamples
-from brokers.metrics.read import SeriesByObject
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import SeriesByObject
 
 # A window's history is read in this many steps.
 _HISTORY_STEPS: Final = 60

@@ -23,11 +23,12 @@ from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.derive import compute_rolling_slope
-from brokers.metrics.read import SeriesByObject, UnknownMetricError, read_metrics_by_object
+from brokers.metrics.read import UnknownMetricError, read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import SeriesByObject
 from brokers.metrics.usual_range.method import compute_ratio_to_usual_bound
 from brokers.metrics.usual_range.read import get_usual_range_for_objects
 from brokers.status.summary import summarize_snapshot

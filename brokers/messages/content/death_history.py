@@ -3,8 +3,6 @@
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.dead_letters.deaths import DEATH, DEATHS
 
-__all__ = ["DEATH", "DEATHS", "restore_death_header"]
-
 
 def restore_death_header(headers: Table | None) -> Table:
     """Return the headers with x-warren-deaths renamed to x-death, unless x-death already exists."""

@@ -3,10 +3,9 @@
 from functools import lru_cache
 from typing import Final
 
-from brokers.messages.content.death_history import DEATH, DEATHS
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import split_properties
-from brokers.rabbitmq.dead_letters.deaths import parse_deaths
+from brokers.rabbitmq.dead_letters.deaths import DEATH, DEATHS, parse_deaths
 from brokers.rabbitmq.libraries.catalog import FAILURE_TIME_HEADERS, SEND_TIME_HEADERS, read_message
 from brokers.rabbitmq.libraries.times import parse_time, to_unix_seconds
 

@@ -32,8 +32,9 @@ from brokers.messages.content.text_search import build_search_variants
 from brokers.messages.errors import MaskedExportError
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries import Failure, read_failure, read_message
 from brokers.rabbitmq.libraries.base import Message
@@ -41,18 +42,6 @@ from brokers.rabbitmq.libraries.job_names import read_job_name
 from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
 from brokers.rabbitmq.libraries.traces import find_listener
 from brokers.topology.stored import load_packed_topology
-
-__all__ = [
-    "MASK",
-    "MASKED_EXPORT",
-    "MASKED_HEADER",
-    "Content",
-    "ContentReader",
-    "iter_with_reader",
-    "load_content_reader",
-    "load_queue_reader",
-    "validate_message_is_unmasked",
-]
 
 # Marks an exported message that has masks, so that nobody publishes it by mistake.
 MASKED_HEADER: Final = b"x-warren-masked"

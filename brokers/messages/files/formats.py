@@ -8,7 +8,8 @@ from enum import StrEnum
 from typing import Any, Final
 
 from brokers.messages.content.reading import validate_message_is_unmasked
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
+from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
 
 # Fields that describe a delivery, not the message.
 _WARREN_EXTRAS: Final = frozenset(

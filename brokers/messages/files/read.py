@@ -17,7 +17,8 @@ from brokers.core.text_encoding import FileError, open_text, read_json
 from brokers.messages.files.formats import FileFormat, convert_dump_queue_message, convert_message
 from brokers.messages.files.json_stream import read_json_values
 from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 _DUMP_QUEUE_BODY: Final = re.compile(r"msg-\d+")
 _DUMP_QUEUE_METADATA: Final = "-headers+properties.json"

@@ -8,7 +8,8 @@ from typing import Final
 import msgspec
 
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.content.reading import MASK, ContentReader, iter_with_reader
+from brokers.messages.content.masking.rules import MASK
+from brokers.messages.content.reading import ContentReader, iter_with_reader
 from brokers.messages.index.index import Mask, ScanIndex
 from brokers.messages.index.segments import iter_messages
 from brokers.messages.index.store import ScanUnavailableError, StoredMessage

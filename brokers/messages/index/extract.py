@@ -10,7 +10,8 @@ import msgspec
 
 from brokers.messages.content import grouping
 from brokers.messages.content.failure_time import read_failure_time
-from brokers.messages.content.reading import MASK, Content, ContentReader
+from brokers.messages.content.masking.rules import MASK
+from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.content.replay_headers import decode_count, read_arrival_id
 from brokers.messages.index.index import GroupSummary, Route
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from brokers.polling.definitions.fetch import BrokerDefinitions, group_by_vhost
 from brokers.rabbitmq.dead_letters.problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letters.queues import (
-    DeadLetterSettings,
     SourceQueues,
     find_dead_letter_routes,
     is_named_like_dead_letter_queue,
     is_named_like_delay_queue,
 )
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
 from brokers.rabbitmq.routing.keys import StepBudget
 from brokers.rabbitmq.routing.simulation import Router
 from brokers.registry.details import QueueDetail, decode_queue_detail

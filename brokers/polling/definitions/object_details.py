@@ -33,11 +33,11 @@ from brokers.polling.responses.channels import sum_prefetch_by_queue
 from brokers.polling.responses.protocols import detect_amqp091_only_queues, list_consumer_protocols
 from brokers.rabbitmq.dead_letters.candidates import find_dead_letter_candidates
 from brokers.rabbitmq.dead_letters.queues import (
-    DeadLetterSettings,
     get_dead_letter_settings,
     is_named_like_dead_letter_queue,
     strip_dead_letter_affix,
 )
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
 from brokers.rabbitmq.libraries import dramatiq
 from brokers.rabbitmq.management.structs import Exchange, Policy, Queue
 from brokers.rabbitmq.policies import policy

@@ -21,8 +21,6 @@ from brokers.rabbitmq.amqp.json_fields import (
     text_to_json,
 )
 
-__all__ = ["InvalidMessageError", "RawMessage", "message_from_json", "message_to_json"]
-
 _KEYS: Final = ("exchange", "routing_key", "properties", "headers", "body", "body_encoding")
 _NUMBERS: Final = ("delivery_mode", "priority", "timestamp")
 _NAMES: Final = codec.Properties.__slots__

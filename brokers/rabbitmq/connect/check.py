@@ -49,8 +49,6 @@ _PROBE_S = 1.0
 # A broker may have too many vhosts to test in a reasonable time.
 _MOST_VHOSTS = 200
 
-__all__ = ["TOTAL_S", "CheckStatus", "ConnectionCheck", "run_connection_test"]
-
 
 def run_connection_test(endpoint: Endpoint, *, total_s: float = TOTAL_S) -> Iterator[ConnectionCheck]:
     """Run the connection test and yield the result of each check. The test takes at most about `total_s` seconds."""

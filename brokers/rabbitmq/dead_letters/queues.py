@@ -26,17 +26,6 @@ from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.rabbitmq.routing.keys import BudgetSpentError, StepBudget
 from brokers.rabbitmq.routing.simulation import Router
 
-__all__ = [
-    "NAMED",
-    "DeadLetterRoutes",
-    "DeadLetterSettings",
-    "SourceQueues",
-    "find_dead_letter_routes",
-    "get_dead_letter_settings",
-    "is_named_like_dead_letter_queue",
-    "is_named_like_delay_queue",
-]
-
 # The maximum number of source queues listed by name. A fan-out can have thousands.
 NAMED = 20
 

@@ -10,9 +10,10 @@ from numpy.typing import NDArray
 from pydantic import Field
 
 from brokers.core import clock
-from brokers.metrics.read import Series, read_metrics
+from brokers.metrics.read import read_metrics
 from brokers.metrics.registry import list_metric_names
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import Series
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_rights

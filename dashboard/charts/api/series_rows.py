@@ -15,9 +15,10 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.read import SeriesByObject, read_metrics, read_metrics_by_object
+from brokers.metrics.read import read_metrics, read_metrics_by_object
 from brokers.metrics.registry import list_metric_names
 from brokers.metrics.series.metrics import NAME_FIELDS, Kind
+from brokers.metrics.series.read import SeriesByObject
 from dashboard.accounts.api.streaming import BrokenOffError, encode_csv_error
 from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
 from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest

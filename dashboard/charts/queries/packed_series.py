@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.read import Series, SeriesByObject
+from brokers.metrics.series.read import Series, SeriesByObject
 
 
 @dataclass(slots=True)

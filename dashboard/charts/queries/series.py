@@ -17,8 +17,9 @@ from functools import partial
 import numpy as np
 
 from brokers.core import clock
-from brokers.metrics.read import Series, read_metrics, read_metrics_by_object
+from brokers.metrics.read import read_metrics, read_metrics_by_object
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import Series
 from dashboard.charts.queries.packed_series import PackedSeries, pack_series
 from dashboard.core.batch import get_batch_cache, is_large_batch, run_query_once_per_batch
 from dashboard.core.time_range.window import Window

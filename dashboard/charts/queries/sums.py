@@ -7,9 +7,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.text.formats import format_display_name
-from brokers.metrics.read import Series
 from brokers.metrics.series.metrics import Kind
-from brokers.metrics.series.read import find_history_start_ms
+from brokers.metrics.series.read import Series, find_history_start_ms
 from brokers.problems.substitutes import find_duplicates
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_axes import ChartLine

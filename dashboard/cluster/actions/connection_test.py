@@ -8,8 +8,7 @@ from dataclasses import dataclass
 from brokers.core import clock
 from brokers.core.text import formats
 from brokers.rabbitmq.connect import check
-from brokers.rabbitmq.connect.check import ConnectionCheck
-from brokers.rabbitmq.connect.verdicts import FeatureCheck
+from brokers.rabbitmq.connect.verdicts import CheckStatus, ConnectionCheck, FeatureCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.settings import BrokerInput, build_endpoint
@@ -60,7 +59,7 @@ class SignInResult:
 def try_sign_in(broker: BrokerInput) -> SignInResult:
     """Sign in to a broker the way the poller does, waiting at most FIRST_ANSWER_S seconds."""
     steps = run_connection_test_with_deadline(broker, deadline_s=FIRST_ANSWER_S, last=SIGN_IN)
-    failed = next((step for step in steps if step.state == check.CheckStatus.CRITICAL), None)
+    failed = next((step for step in steps if step.state == CheckStatus.CRITICAL), None)
     if failed is None:
         return SignInResult({})
     detail = f"{failed.detail} {failed.remedy}".strip()
@@ -112,10 +111,10 @@ def summarize_connection_test(steps: list[StepReport]) -> tuple[str, str]:
     """Return a connection test's overall state and a one-line summary, or two empty strings if `steps` is empty."""
     if not steps:
         return "", ""
-    failed = [step.name for step in steps if step.state == check.CheckStatus.CRITICAL]
+    failed = [step.name for step in steps if step.state == CheckStatus.CRITICAL]
     if failed:
         return "critical", f"Failed: {', '.join(failed)}"
-    warned = [step.name for step in steps if step.state == check.CheckStatus.WARNING]
+    warned = [step.name for step in steps if step.state == CheckStatus.WARNING]
     return ("warning", f"Connected. Warnings: {', '.join(warned)}") if warned else ("ok", "Connected")
 
 
@@ -134,6 +133,6 @@ def _run_connection_checks(place: Endpoint, outbox: queue.Queue[StepReport | Non
 
 def _build_step_report(step: ConnectionCheck) -> StepReport:
     milliseconds = f"{step.seconds * 1000:,.0f} ms" if step.seconds >= 0.001 else "under 1 ms"
-    took = "" if step.verdict is check.CheckStatus.IDLE else milliseconds
+    took = "" if step.verdict is CheckStatus.IDLE else milliseconds
     commands = "\n".join(step.commands)
     return StepReport(step.name, step.verdict.value, step.detail, step.remedy, commands, took, step.kind, step.features)

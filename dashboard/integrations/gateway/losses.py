@@ -7,7 +7,8 @@ from typing import Any, Final
 
 from brokers.messages.files.formats import convert_untyped_header
 from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
+from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
 from brokers.rabbitmq.errors import RejectedError
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.routing.simulation import DEFAULT_EXCHANGE, to_amqp_exchange_name

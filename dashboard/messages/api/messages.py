@@ -19,7 +19,8 @@ from brokers.messages.sending.publishing.publisher import PublishStatus
 from brokers.messages.sending.undo.availability import UndoOffer
 from brokers.messages.store.storage import iter_loaded_messages
 from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
+from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker

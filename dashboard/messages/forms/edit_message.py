@@ -5,11 +5,13 @@ from dataclasses import replace
 from typing import Any, Final
 
 from brokers.messages.content.decoding.body import BodyForm
-from brokers.messages.content.reading import MASK, Content
+from brokers.messages.content.masking.rules import MASK
+from brokers.messages.content.reading import Content
 from brokers.messages.content.replay_headers import DROPPED_HEADERS, PUBLISH_ID, REPLAY_KEY
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import SENT_BY, Origin
 from dashboard.core.forms.fields import Checkbox
 from dashboard.messages.actions.masked_edits import (

@@ -14,9 +14,9 @@ from brokers.core.units.quantities import parse_whole_quantity
 from brokers.core.units.times import parse_time_ms
 from brokers.messages.sending.publishing.property_checks import PublishRules, check_properties
 from brokers.rabbitmq.amqp.fields import CodecError, Table
-from brokers.rabbitmq.amqp.json_fields import table_from_json, table_to_json
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError, table_from_json, table_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Checkbox, Name, Text
 from dashboard.messages.actions.message_edits import normalize_newlines_and_nul_characters

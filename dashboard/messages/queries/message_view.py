@@ -16,7 +16,8 @@ from brokers.messages.content.bodies import escape_control_characters, format_bo
 from brokers.messages.content.death_history import restore_death_header
 from brokers.messages.content.decoding.body import Body, BodyForm
 from brokers.messages.content.failure_time import read_failure_time
-from brokers.messages.content.reading import MASK, Content
+from brokers.messages.content.masking.rules import MASK
+from brokers.messages.content.reading import Content
 from brokers.messages.content.trace_links import build_trace_url
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import field_to_json

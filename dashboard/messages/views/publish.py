@@ -15,7 +15,7 @@ from django.views.decorators.http import require_http_methods
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_list_url, build_queue_url
 from brokers.messages.sending.publishing.publisher import PublishOutcome
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access

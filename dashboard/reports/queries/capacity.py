@@ -10,8 +10,8 @@ from django.db.models import Q
 from brokers.core.clock import DAY_MS, WEEK_MS
 from brokers.core.text import formats
 from brokers.detection.detectors.limits.state import Resource, Scope
-from brokers.metrics.read import Series
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import Series
 from brokers.registry.models import BrokerObject
 from dashboard.charts.plots.explore_url import build_explore_url
 from dashboard.charts.queries.series import ChartTarget, read_series_with_rounded_timestamps

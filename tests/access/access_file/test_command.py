@@ -12,7 +12,7 @@ from django.core.management import call_command
 from brokers.access.models import Plan
 from brokers.access.plans.rollback import create_undo_plan
 from brokers.registry import services
-from brokers.registry.services import BrokerInput
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.models import AuditEntry
 from dashboard.integrations.cli.access_apply import _save_passwords
 from dashboard.integrations.cli.output import CliError

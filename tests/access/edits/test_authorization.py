@@ -10,7 +10,7 @@ from django.test import Client
 
 from brokers.access.models import Plan
 from brokers.registry import services
-from brokers.registry.services import BrokerInput
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.access.edits.conftest import BrokerSandbox
 from tests.shell.api.conftest import make_api_client

@@ -8,7 +8,8 @@ from brokers.access.plans.edits import EditError, parse_edits
 from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import create_access_plan, load_plan_preview
 from brokers.access.plans.rollback import create_undo_plan
-from brokers.registry.services import BrokerInput, add_broker
+from brokers.registry.services import add_broker
+from brokers.registry.settings import BrokerInput
 from tests.access.edits.conftest import BrokerSandbox, apply, describe_plan, finish_plan
 
 PASSWORDS = ("pa$$word", "a#b", " with spaces ", "smile 😀 ключ", "quote\"'`\\")

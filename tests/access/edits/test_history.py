@@ -6,7 +6,8 @@ from brokers.access import change_detection, history
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change, Key, RecordKind
 from brokers.metrics.series.signals import definitions_read
-from brokers.registry.services import BrokerInput, add_broker
+from brokers.registry.services import add_broker
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox
 from tests.shell.api.conftest import make_api_client

@@ -27,6 +27,7 @@ from brokers.polling import claims, tasks
 from brokers.polling.models import PollState
 from brokers.rabbitmq.http import client as http
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput
 from brokers.tasks import poll
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
@@ -99,7 +100,7 @@ def play_recording(
         user = make_user("scorecard", Role.ADMINISTRATOR)
         token, _ = create_token(user, "scorecard")
         call_api = partial(_call_api, Client(headers={"Authorization": f"Bearer {token}", "Host": "localhost"}))
-        given = services.BrokerInput(name="production", management_url=recording.url, username="a", password="a")
+        given = BrokerInput(name="production", management_url=recording.url, username="a", password="a")
         broker_id = services.add_broker(given).pk
         PollState.objects.get_or_create(broker_id=broker_id)
         due_s, states = defaultdict(float), {}

@@ -13,9 +13,9 @@ from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.capabilities import detect_capabilities
 from brokers.rabbitmq.connect.advice import add_permission_advice
-from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
 from brokers.rabbitmq.connect.prometheus_steps import check_prometheus_endpoints, report_missing_prometheus_listener
-from brokers.rabbitmq.connect.verdicts import report_vhost_access
+from brokers.rabbitmq.connect.verdicts import CheckStatus, report_vhost_access
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.hosting import describe_how_to_add_tag, detect_hosting_provider

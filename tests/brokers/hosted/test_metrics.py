@@ -12,12 +12,14 @@ from brokers.polling.fetching.capability_cache import (
 )
 from brokers.polling.models import PollState
 from brokers.polling.outcome import PollOutcome
-from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
+from brokers.rabbitmq.connect.verdicts import CheckStatus
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.management.structs import Listener, Overview
 from brokers.rabbitmq.node_addresses import get_prometheus_urls
 from brokers.rabbitmq.prometheus.hosted_metrics import create_prometheus_client
-from brokers.registry.services import BrokerInput, add_broker
+from brokers.registry.services import add_broker
+from brokers.registry.settings import BrokerInput
 from tests.brokers.hosted.provider_proxy import run_provider_proxy
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot, tick
 from tests.support.cases import all_cases

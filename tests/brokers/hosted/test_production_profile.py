@@ -7,7 +7,8 @@ from django.test import Client
 from pika.exceptions import ConnectionClosedByBroker
 
 from brokers.messages.reading.peek.peeking import peek_queue
-from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
+from brokers.rabbitmq.connect.verdicts import CheckStatus
 from brokers.rabbitmq.endpoint import Endpoint
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user

@@ -15,12 +15,14 @@ from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp10.connection import get_companion
 from brokers.rabbitmq.amqp10.receiver import Receiver
-from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
+from brokers.rabbitmq.connect.verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http.client import get_bearer_token
 from brokers.rabbitmq.http.oauth import get_token_expiry
 from brokers.rabbitmq.management.client import Management
-from brokers.registry.services import BrokerInput, add_broker
+from brokers.registry.services import add_broker
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.models import Role
 from dashboard.core.config.data_folder import BASE_DIR
 from tests.brokers.hosted.secured_broker import MONITOR_SCOPE, SecuredBroker, secured_broker

@@ -9,8 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.rabbitmq.amqp.fields import Decimal, Field
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.rabbitmq.amqp.properties import NONE, Properties, decode_properties, encode_properties
-from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json, message_to_json
+from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json, message_to_json
 from tests.brokers.messages.strategies import finite_properties, seeded
 from tests.support.cases import all_cases
 

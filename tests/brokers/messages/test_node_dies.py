@@ -18,7 +18,7 @@ from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry import services
 from brokers.registry.models import Broker
-from brokers.registry.services import BrokerInput
+from brokers.registry.settings import BrokerInput
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
 from tests.support.messages.dead_letters import enqueue_replay, register_test_broker, replay

@@ -15,7 +15,7 @@ from brokers.messages.ledger.spec import Target
 from brokers.messages.models import ArchivedMessage
 from brokers.registry import services
 from brokers.registry.models import Broker
-from brokers.registry.services import BrokerInput
+from brokers.registry.settings import BrokerInput
 from tests.brokers.messages.test_replay import counts
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 from tests.support.waiting import scale_timeout

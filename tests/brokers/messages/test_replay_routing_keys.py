@@ -8,6 +8,7 @@ from brokers.messages.ledger.spec import ReplaySpec, Target
 from brokers.messages.sending.routing.destination import CANNOT_KEEP_KEY, WOULD_BE_DROPPED
 from brokers.messages.store.safety_copies import get_safety_copies
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 from tests.support.waiting import wait_until
@@ -49,7 +50,7 @@ def register_with_permissions(broker, vhost):
     def register(configure, write):
         broker.api("PUT", f"users/{vhost}", {"password": "secret", "tags": "monitoring"})
         broker.api("PUT", f"permissions/{vhost}/{vhost}", {"configure": configure, "write": write, "read": ".*"})
-        given = services.BrokerInput(name="b", management_url=broker.management, username=vhost, password="secret")
+        given = BrokerInput(name="b", management_url=broker.management, username=vhost, password="secret")
         return services.add_broker(given)
 
     yield register

@@ -5,7 +5,8 @@ import pytest
 from brokers.messages.sending.publishing.publisher import PublishStatus, publish_messages
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
-from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
+from brokers.rabbitmq.connect.verdicts import CheckStatus
 from brokers.registry.services import get_broker_endpoint
 from tests.brokers.messages.test_replay_failures import add_broker_with_own_user
 from tests.support.messages.dead_letters import Shop, replay

@@ -18,6 +18,7 @@ from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry import services, slots
 from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
+from brokers.registry.settings import BrokerInput
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.warren.polls import fetch_and_store
 
@@ -65,7 +66,7 @@ def _make_all_tiers_due(broker: Broker) -> None:
 def register(broker: TestBroker, name: str = "shop", prometheus: tuple[str, ...] = ()) -> Broker:
     """Register a real broker as an administrator would."""
     return services.add_broker(
-        services.BrokerInput(
+        BrokerInput(
             name=name,
             management_url=broker.management,
             username=broker.username,

@@ -17,6 +17,7 @@ from brokers.polling.definitions import refresh
 from brokers.polling.models import PollState
 from brokers.registry import services
 from brokers.registry.models import Broker
+from brokers.registry.settings import BrokerInput
 from dashboard.schedule import DISPATCH
 
 pytestmark = pytest.mark.gate
@@ -28,7 +29,7 @@ _ROUNDS = 40
 
 @pytest.fixture
 def shop(db: None) -> Broker:
-    return services.add_broker(services.BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
+    return services.add_broker(BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
 
 
 def test_poll_can_be_claimed_only_once(shop: Broker) -> None:
@@ -102,7 +103,7 @@ def test_definitions_are_fetched_only_after_a_successful_poll(shop: Broker) -> N
 
 @pytest.mark.django_db(transaction=True)
 def test_only_one_concurrent_dispatcher_wins_a_claim() -> None:
-    shop = services.add_broker(services.BrokerInput(name="shop", management_url="http://127.0.0.1:1"))
+    shop = services.add_broker(BrokerInput(name="shop", management_url="http://127.0.0.1:1"))
 
     def try_claim(_: int) -> bool:
         try:
@@ -130,7 +131,7 @@ def test_dispatch_is_skipped_while_another_is_running(shop: Broker, monkeypatch:
     overlapping = []
 
     def enqueue(*_) -> None:
-        services.add_broker(services.BrokerInput(name="due", management_url="http://127.0.0.1:2"))
+        services.add_broker(BrokerInput(name="due", management_url="http://127.0.0.1:2"))
         monkeypatch.setattr(tasks, "_enqueue_task", overlapping.append)
         run_task(DISPATCH)
 

@@ -13,6 +13,7 @@ from brokers.polling.responses import costs
 from brokers.rabbitmq.http.session import Limits
 from brokers.registry import connections, services
 from brokers.registry.models import Broker, BrokerObject
+from brokers.registry.settings import BrokerInput
 from tests.brokers.polling.conftest import Poll, get_gone_ms, load_detail, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker
 from tests.support.rabbitmq.brokers import TestBroker
@@ -32,7 +33,7 @@ pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 def watched(broker: TestBroker, watcher: tuple[str, str]) -> Broker:
     """The real broker, registered with a monitoring user that can access the test's vhost."""
     return services.add_broker(
-        services.BrokerInput(name="shop", management_url=broker.management, username=watcher[0], password=watcher[1])
+        BrokerInput(name="shop", management_url=broker.management, username=watcher[0], password=watcher[1])
     )
 
 

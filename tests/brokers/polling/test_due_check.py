@@ -10,6 +10,7 @@ from brokers.polling.due_check import is_anything_due
 from brokers.polling.models import PollState
 from brokers.registry import services
 from brokers.registry.models import Broker
+from brokers.registry.settings import BrokerInput
 from tests.support.examples import scale_examples
 
 NOW = 1_800_000_000_000
@@ -17,7 +18,7 @@ NOW = 1_800_000_000_000
 
 @pytest.fixture
 def shop(db: None) -> Broker:
-    return services.add_broker(services.BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
+    return services.add_broker(BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
 
 
 def test_new_broker_is_due_for_polling(shop: Broker) -> None:

@@ -24,6 +24,7 @@ from brokers.polling.pacing.poll_schedule import (
 from brokers.polling.responses.costs import RequestCost
 from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput
 
 NOW_MS = 1_800_000_000_000
 NODES = {"rabbit@a": "http://a:15692"}
@@ -146,13 +147,13 @@ def test_only_slow_oversized_or_truncated_responses_cause_backoff() -> None:
 
 @pytest.mark.django_db
 def test_shorter_interval_takes_effect_immediately() -> None:
-    given_ = services.BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=300)
+    given_ = BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=300)
     shop = services.add_broker(given_)
     claimed = claims.claim_poll(shop.id, NOW_MS) if claims.list_broker_ids_due_for_poll(NOW_MS) else None
     assert claimed is not None
     claims.release_claim(shop.id, claimed.token)
     assert claims.list_broker_ids_due_for_poll(NOW_MS + 1000) == []
-    services.edit_broker(shop.id, services.BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
+    services.edit_broker(shop.id, BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
     assert claims.list_broker_ids_due_for_poll(NOW_MS + 1000) == [shop.id]
     assert claims.claim_poll(shop.id, NOW_MS + 1000) is not None
     assert PollState.objects.get(broker=shop).next_due_ms <= NOW_MS + 6000

@@ -9,9 +9,11 @@ import pytest
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import poll
 from brokers.polling.models import PollState
-from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
+from brokers.rabbitmq.connect.verdicts import CheckStatus
 from brokers.registry import services
 from brokers.registry.models import Broker
+from brokers.registry.settings import BrokerInput
 from dashboard.cluster.actions.connection_test import run_connection_test_with_deadline
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot
 from tests.support.rabbitmq.brokers import TestBroker
@@ -34,7 +36,7 @@ def authority() -> CertificatePair:
 
 def add_broker(broker: TestBroker, addresses: list[str], **more: str) -> Broker:
     return services.add_broker(
-        services.BrokerInput(
+        BrokerInput(
             name="shop",
             management_url=broker.management,
             username=broker.username,
@@ -67,7 +69,7 @@ def test_poll_uses_prometheus_tls_and_credentials(
 def test_connection_check_uses_entered_prometheus_credentials(
     any_broker: TestBroker, guarded: PrometheusProxy, authority: CertificatePair
 ) -> None:
-    entered = services.BrokerInput(
+    entered = BrokerInput(
         name="shop",
         management_url=any_broker.management,
         prometheus_urls=(guarded.url,),

@@ -18,7 +18,8 @@ from brokers.polling.fetching.capability_cache import (
 )
 from brokers.polling.models import PollState
 from brokers.polling.outcome import PollOutcome
-from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
+from brokers.rabbitmq.connect.verdicts import CheckStatus
 from brokers.registry.models import Broker
 from brokers.registry.services import get_broker_endpoint
 from dashboard.demo.local_rabbitmq import reserve_free_ports

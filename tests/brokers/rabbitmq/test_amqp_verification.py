@@ -21,7 +21,8 @@ from brokers.rabbitmq.amqp.connection import connect, open_unauthenticated_conne
 from brokers.rabbitmq.amqp.errors import UnverifiedBrokerError
 from brokers.rabbitmq.amqp10.connection import Amqp10Connection
 from brokers.rabbitmq.amqp10.session import Session
-from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
+from brokers.rabbitmq.connect.verdicts import CheckStatus
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import NotFoundError, UnreachableError
 from brokers.rabbitmq.http import deadline_sockets

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from brokers.rabbitmq.connect import check
-from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
+from brokers.rabbitmq.connect.verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import build_grant_command
 from tests.support.cases import all_cases

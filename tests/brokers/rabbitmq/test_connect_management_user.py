@@ -10,10 +10,10 @@ from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.connect import verdicts
 from brokers.rabbitmq.connect.advice import add_permission_advice
 from brokers.rabbitmq.connect.amqp_steps import run_amqp_checks
-from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck, run_connection_test
+from brokers.rabbitmq.connect.check import run_connection_test
 from brokers.rabbitmq.connect.features import GrantedPermissions, check_available_features
 from brokers.rabbitmq.connect.permission_levels import VHOST_NEEDS
-from brokers.rabbitmq.connect.verdicts import FeatureCheck
+from brokers.rabbitmq.connect.verdicts import CheckStatus, ConnectionCheck, FeatureCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from brokers.rabbitmq.dead_letters.queues import (
     NAMED,
     DeadLetterRoutes,
-    DeadLetterSettings,
     find_dead_letter_routes,
     get_dead_letter_settings,
     is_named_like_dead_letter_queue,
 )
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
 from brokers.rabbitmq.management.structs import Binding, Exchange
 from brokers.rabbitmq.routing.keys import StepBudget
 from brokers.rabbitmq.routing.simulation import Router

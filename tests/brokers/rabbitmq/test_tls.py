@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from brokers.rabbitmq.connect import check
-from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
+from brokers.rabbitmq.connect.verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BadEndpointError, BrokerError, ErrorKind
 from brokers.rabbitmq.http import tls

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from brokers.rabbitmq.connect import check
-from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
+from brokers.rabbitmq.connect.verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http.wrong_port import diagnose_wrong_protocol

@@ -12,6 +12,7 @@ from django.core.management import call_command
 from brokers.registry import services
 from brokers.registry.config import register_brokers_from_config
 from brokers.registry.models import Broker
+from brokers.registry.settings import load_broker_settings
 from dashboard.accounts.models import AuditEntry, User
 from dashboard.install import preparation
 
@@ -31,16 +32,16 @@ def test_changing_the_password_keeps_other_settings(tmp_path: Path) -> None:
     assert register(entry) == ["added"]
     assert register(entry) == ["unchanged"]
     broker = Broker.objects.get()
-    assert services.load_broker_settings(broker).password == "p@ss/w#rd %41 "
+    assert load_broker_settings(broker).password == "p@ss/w#rd %41 "
 
-    services.edit_broker(broker.pk, replace(services.load_broker_settings(broker), cadence_s=30))
+    services.edit_broker(broker.pk, replace(load_broker_settings(broker), cadence_s=30))
     secret.write_text("rotated")
     assert register(entry) == ["changed"]
-    stored = services.load_broker_settings(Broker.objects.get())
+    stored = load_broker_settings(Broker.objects.get())
     assert (stored.password, stored.cadence_s) == ("rotated", 30)
 
     assert register({"name": "orders", "management_url": "http://orders.svc", "token": "abc"}) == ["changed"]
-    stored = services.load_broker_settings(Broker.objects.get())
+    stored = load_broker_settings(Broker.objects.get())
     assert (stored.username, stored.password, stored.token) == ("", "", "abc")
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput, load_broker_settings
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases
 
@@ -13,7 +14,7 @@ pytestmark = pytest.mark.django_db
 
 def test_edit_with_stale_revision_is_rejected() -> None:
     broker = make_broker("shop", management_url="http://one:15672")
-    given = services.load_broker_settings(broker)
+    given = load_broker_settings(broker)
     services.edit_broker(broker.pk, replace(given, management_url="http://elsewhere:15672"))
     with pytest.raises(services.InvalidBrokerError, match="Someone else just changed"):
         services.edit_broker(broker.pk, given, broker.revision)
@@ -24,7 +25,7 @@ def test_edit_with_stale_revision_is_rejected() -> None:
 
 @all_cases("token", ["abc\n", "a b", "tö…k", "a\x00b", "a\x7f"])
 def test_token_with_invalid_characters_is_rejected(token: str) -> None:
-    given = services.BrokerInput(name="shop", management_url="http://one:15672", token=token)
+    given = BrokerInput(name="shop", management_url="http://one:15672", token=token)
     assert "Paste it again" in services.validate_broker(given)["token"]
     assert "token" not in services.validate_broker(replace(given, token="eyJhbGciOi.J9-_~+/="))
     assert "token" not in services.validate_broker(replace(given, token=""))

@@ -12,7 +12,7 @@ from cryptography.fernet import Fernet
 
 from brokers.registry.config import register_brokers_from_config
 from brokers.registry.models import Broker
-from brokers.registry.services import load_broker_settings
+from brokers.registry.settings import load_broker_settings
 from dashboard.core.config.settings_catalog import VARIABLES
 from tests.install.kubernetes.control_plane import PACKAGES, Tools, control_plane
 from tests.install.separate_processes import manage, run_python

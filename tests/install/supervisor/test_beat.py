@@ -12,6 +12,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.polling import claims
 from brokers.polling.models import PollState
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput
 from dashboard.beat import Scheduler, list_first_delays
 from dashboard.celery import app
 
@@ -52,7 +53,7 @@ def sent(scheduler: RecordingScheduler) -> list[str]:
 
 def test_polling_is_scheduled_only_if_a_broker_is_due(transactional_db: None, scheduler: RecordingScheduler) -> None:
     assert sent(scheduler) == [TRACK]
-    services.add_broker(services.BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
+    services.add_broker(BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
     assert sent(scheduler) == [DISPATCH, TRACK]
     claims.list_broker_ids_due_for_poll(now_ms())
     later = now_ms() + 4_000

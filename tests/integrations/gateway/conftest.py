@@ -7,7 +7,7 @@ import pytest
 
 from brokers.registry import services
 from brokers.registry.models import Broker
-from brokers.registry.services import BrokerInput
+from brokers.registry.settings import BrokerInput
 from tests.support.rabbitmq.brokers import TestBroker
 
 

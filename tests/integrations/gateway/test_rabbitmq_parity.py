@@ -8,7 +8,7 @@ import pytest
 import requests
 
 from brokers.registry import services
-from brokers.registry.services import BrokerInput
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.integrations.gateway import views
 from tests.integrations.gateway.test_permissions import GatewayClient

@@ -18,8 +18,9 @@ from django.db import connection
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.masking.cards import has_valid_luhn_checksum
 from brokers.messages.content.masking.presets import DEFAULT_RULES
+from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.content.reading import MASK, Content, load_content_reader
+from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.index.extract import get_analysis_version, iter_index_entries
 from brokers.messages.index.query import match_entries
 from brokers.rabbitmq.amqp.raw_message import RawMessage

@@ -8,7 +8,7 @@ import pytest
 from django.core.management import CommandError
 
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.content.reading import MASK
+from brokers.messages.content.masking.rules import MASK
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.store.safety_copies import store_safety_copies
 from brokers.messages.store.storage import get_messages_with_content, get_stored_messages

@@ -5,8 +5,8 @@ import pytest
 
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import create_job
+from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.content.reading import MASK
 from brokers.messages.ledger.ledger import Entry, MessageOutcome, log_message_batch
 from brokers.messages.ledger.spec import REPLAY, DeleteSpec, ReplaySpec, Target, serialize_replay_spec
 from brokers.messages.models import ArchiveSegment

@@ -18,9 +18,9 @@ from brokers.messages.content.decoding.values import MAX_BYTES, MAX_DEPTH, Redac
 from brokers.messages.content.failure_details import extract_failure_details
 from brokers.messages.content.masking.detectors import DETECTORS, list_hinted_detectors
 from brokers.messages.content.masking.presets import DEFAULT_RULES
-from brokers.messages.content.masking.rules import Rules
+from brokers.messages.content.masking.rules import MASK, Rules
 from brokers.messages.content.masking.values import ValueMasker
-from brokers.messages.content.reading import MASK, Content
+from brokers.messages.content.reading import Content
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json

@@ -23,8 +23,9 @@ from django.core.management import call_command
 from django.test import Client
 
 from brokers.jobs.models import LIVE, Job
+from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.content.reading import MASK, load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.jobs.archive import archiving
 from brokers.messages.ledger.spec import MessageSelection, Target
 from brokers.messages.sending.preparing.dry_run_report import HeldBackCount

@@ -14,8 +14,9 @@ from django.apps import apps
 from django.db import connection
 
 from brokers.messages.content.failure_details import extract_failure_details
+from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.content.reading import MASK, Content, load_content_reader
+from brokers.messages.content.reading import Content, load_content_reader
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from tests.brokers.rabbitmq.libraries.samples import SAMPLES, encode_as_ruby, wrap_as_easynetq
 from tests.messages.content.samples import (

@@ -8,8 +8,9 @@ import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
 from brokers.messages.content.masking.presets import DEFAULT_RULES
+from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.models import BodySchema, MaskingRule
-from brokers.messages.content.reading import MASK, load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.samples import (

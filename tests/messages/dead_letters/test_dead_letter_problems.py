@@ -8,8 +8,8 @@ import pytest
 
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
-from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings, get_dead_letter_settings
-from brokers.rabbitmq.dead_letters.routes import Reason
+from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings, Reason
 from brokers.registry.details import QueueDetail
 from tests.brokers.polling.conftest import Poll, load_detail, read, register, tick
 from tests.messages.dead_letters.topologies import CAUGHT_BY_POLICY, build_binding, exchange, find_routes

@@ -7,7 +7,8 @@ from brokers.messages.reading.queues.facts import fetch_queue_info
 from brokers.metrics.consumer_states import state
 from brokers.metrics.consumer_states.queue_trends import QueuePoll, QueueTrends
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings, is_named_like_dead_letter_queue
+from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.queues.state_names import State

@@ -6,7 +6,7 @@ import pika
 import pytest
 
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
 from brokers.rabbitmq.management.structs import Binding
 from tests.brokers.polling.conftest import Poll, load_detail, read, register, tick
 from tests.messages.dead_letters.topologies import (

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
-from brokers.rabbitmq.dead_letters.queues import DeadLetterRoutes, DeadLetterSettings, find_dead_letter_routes
+from brokers.rabbitmq.dead_letters.queues import DeadLetterRoutes, find_dead_letter_routes
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
 from brokers.rabbitmq.management.structs import Binding, Exchange
 from brokers.rabbitmq.routing.simulation import Router
 

@@ -12,7 +12,8 @@ import pytest
 from brokers.messages.models import load_queue_protocol
 from brokers.messages.tap import consumer, slots
 from brokers.messages.tap import queue as tap_queue
-from brokers.registry.services import BrokerInput, add_broker
+from brokers.registry.services import add_broker
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.rights import Role
 from tests.messages.tap.support import (
     Publisher,

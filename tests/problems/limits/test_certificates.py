@@ -4,6 +4,7 @@ import pytest
 
 from brokers.detection.detectors.certificates import DETECTOR
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput
 from tests.support.builders import append_snapshot
 from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.rabbitmq.versions import VERSIONS
@@ -37,7 +38,7 @@ def test_an_expiring_certificate_is_reported_until_it_is_renewed(version, tmp_pa
 
         def register(name, url, **settings):
             user = {"username": broker.username, "password": broker.password}
-            row = services.add_broker(services.BrokerInput(name=name, management_url=url, **user, **settings))
+            row = services.add_broker(BrokerInput(name=name, management_url=url, **user, **settings))
             append_snapshot(row, {})
             return row
 
@@ -74,7 +75,7 @@ def test_certificates_are_checked_after_the_health_check_fails(tmp_path):
             ("secure", f"https://127.0.0.1:{https_port}", "the management URL"),
         ):
             user = {"username": broker.username, "password": broker.password}
-            row = services.add_broker(services.BrokerInput(name=name, management_url=url, ca_pem=pair.cert_pem, **user))
+            row = services.add_broker(BrokerInput(name=name, management_url=url, ca_pem=pair.cert_pem, **user))
             append_snapshot(row, {})
             result = run_detector(DETECTOR, row)
             assert "500" in result.error

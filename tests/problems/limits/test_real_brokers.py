@@ -11,6 +11,7 @@ from brokers.detection.detectors.limits import DETECTOR
 from brokers.detection.detectors.limits.state import State, Usage
 from brokers.findings.storage import load_detector_state
 from brokers.registry import services
+from brokers.registry.settings import BrokerInput
 from tests.brokers.polling.conftest import read, register, tick
 from tests.support.rabbitmq.own_broker import run_production_broker
 from tests.support.waiting import wait_until
@@ -123,9 +124,7 @@ def test_vhost_user_and_connection_limits(broker, vhost, check):
 def test_a_monitoring_user_learns_the_limits_of_a_hosted_broker(tmp_path, check):
     with run_production_broker(tmp_path / "rabbitmq") as broker, Clients(broker, "/") as clients:
         row = services.add_broker(
-            services.BrokerInput(
-                name="hosted", management_url=broker.management, username="warren", password=broker.password
-            )
+            BrokerInput(name="hosted", management_url=broker.management, username="warren", password=broker.password)
         )
         broker.api("PUT", f"user-limits/{broker.username}/max-channels", {"value": 250})
         assert check(row, clients) == check(row, clients) == {}

@@ -13,6 +13,7 @@ from django.test import Client
 from brokers.polling import poll
 from brokers.registry import services
 from brokers.registry.models import Broker
+from brokers.registry.settings import BrokerInput
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.queues.queries import read_consumers_and_bindings as queue_asked
 from tests.brokers.polling.conftest import register
@@ -224,7 +225,7 @@ def test_page_explains_that_the_monitoring_user_lacks_permissions(
     name, password = broker.make_monitoring_user("/")
     try:
         mine = services.add_broker(
-            services.BrokerInput(name="narrow", management_url=broker.management, username=name, password=password)
+            BrokerInput(name="narrow", management_url=broker.management, username=name, password=password)
         )
         read(mine)
         tick(mine)

@@ -13,8 +13,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.metrics.read import SeriesByObject
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import SeriesByObject
 from brokers.registry.models import Broker
 from dashboard.accounts.api import streaming
 from dashboard.accounts.api.streaming import BrokenOffError

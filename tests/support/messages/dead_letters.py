@@ -16,7 +16,7 @@ from brokers.jobs.models import Job
 from brokers.messages.ledger.spec import ReplaySpec, Spec, serialize_replay_spec
 from brokers.registry import services
 from brokers.registry.models import Broker
-from brokers.registry.services import BrokerInput
+from brokers.registry.settings import BrokerInput
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import scale_timeout, wait_until
 

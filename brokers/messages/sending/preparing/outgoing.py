@@ -18,7 +18,6 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
-from brokers.messages.content.death_history import DEATH, DEATHS
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.content.replay_headers import (
     DROPPED_HEADERS,
@@ -44,6 +43,8 @@ from brokers.rabbitmq.amqp.properties import (
     split_headers,
 )
 from brokers.rabbitmq.dead_letters.deaths import (
+    DEATH,
+    DEATHS,
     FAILED_IN,
     FIRST_EXCHANGE,
     FIRST_KEY,

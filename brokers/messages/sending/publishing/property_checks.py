@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.messages.content.death_history import DEATH, DEATHS, restore_death_header
+from brokers.messages.content.death_history import restore_death_header
 from brokers.messages.content.replay_headers import DROPPED_HEADERS
 from brokers.messages.identity import COUNT_HEADERS
 from brokers.rabbitmq.amqp.fields import CodecError, Field
@@ -24,7 +24,9 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp10.connection import has_amqp10
 from brokers.rabbitmq.amqp10.message import build_payload
 from brokers.rabbitmq.dead_letters.deaths import (
+    DEATH,
     DEATH_HEADERS,
+    DEATHS,
     FAILED_IN,
     FIRST_USER,
     build_origin_headers,

@@ -11,7 +11,8 @@ from brokers.core.text import formats
 from brokers.core.text.formats import isolate_bidi_text
 from brokers.core.text.wording import format_quantity
 from brokers.core.units.plurals import pluralize
-from brokers.messages.content.reading import MASK, ContentReader
+from brokers.messages.content.masking.rules import MASK
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.ledger.spec import Target
 from brokers.messages.reading.queues.unacked import describe_unacked_messages
 from brokers.messages.sending.preparing.dry_run_report import DryRun, Duplicates, HeldBackCount

@@ -10,7 +10,8 @@ from dataclasses import dataclass, replace
 import msgspec
 from django.db.models import QuerySet
 
-from brokers.messages.content.reading import MASK, ContentReader
+from brokers.messages.content.masking.rules import MASK
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.index.originals import OriginalFinder
 from brokers.messages.ledger.ledger import Entry, MessageOutcome, count_outcomes
 from brokers.messages.models import LedgerBatch

@@ -7,8 +7,9 @@ import pytest
 
 from brokers.core import clock
 from brokers.findings.silences.models import Silence
+from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.models import FailureMapping, MaskingRule
-from brokers.messages.content.reading import MASK, load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import FailureGroup
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
