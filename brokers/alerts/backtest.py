@@ -14,14 +14,7 @@ from brokers.alerts.evaluation.aggregation import Aggregator
 from brokers.alerts.evaluation.condition import Values
 from brokers.alerts.evaluation.evaluate import evaluate_samples
 from brokers.alerts.evaluation.record import find_alert_object, iter_state_changes
-from brokers.alerts.evaluation.state_machine import (
-    ActiveAlerts,
-    AlertTransitions,
-    Slots,
-    Stage,
-    Times,
-    create_empty_state,
-)
+from brokers.alerts.evaluation.state_machine import ActiveAlerts, AlertTransitions, Stage, Times, create_empty_state
 from brokers.alerts.models import OnMissing
 from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.rules.selection import (
@@ -36,6 +29,7 @@ from brokers.alerts.rules.selection import (
 from brokers.alerts.values.problem_flags import PROBLEMS
 from brokers.alerts.values.rule_values import RuleSampleReader, compute_ratios_to_usual_range
 from brokers.alerts.values.samples import MetricSamples
+from brokers.core.arrays import Slots
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.definition import Form

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from brokers.core.arrays import Floats
 from brokers.jobs.periodic.parts import run_part
-from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.exits import frames as polls
 from brokers.metrics.exits.routes import get_exit_settings
 from brokers.metrics.series.codec import Snapshot

@@ -8,13 +8,12 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Flags
 from brokers.core.by_broker import BrokerCache
 from brokers.metrics.series.current import build_reorder_function
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.slots import ObjectIndex
-
-Flags = NDArray[np.bool_]
 
 
 @dataclass(frozen=True, slots=True)

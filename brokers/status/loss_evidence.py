@@ -16,7 +16,7 @@ from functools import cached_property
 
 import numpy as np
 
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Floats
 from brokers.metrics.exits.ledger import Ledger
 from brokers.metrics.exits.routes import ExitSettings
 from brokers.metrics.series.compact import KEEP_MS

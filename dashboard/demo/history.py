@@ -7,8 +7,8 @@ import numpy as np
 from django.db import transaction
 from django.db.models import Max, Min
 
+from brokers.core.arrays import Floats
 from brokers.core.clock import DAY_MS, HOUR_MS
-from brokers.metrics.series.columns import Floats
 from brokers.metrics.series.generated import Objects, get_sample_interval_ms, write_synthetic_window
 from brokers.metrics.series.levels import Level, get_window_start
 from brokers.metrics.series.metrics import RATES, Kind

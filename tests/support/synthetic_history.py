@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.series.columns import Floats
+from brokers.core.arrays import Floats
 from brokers.metrics.series.generated import write_synthetic_window
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind

@@ -11,10 +11,10 @@ from typing import Final
 import numpy as np
 from django.db.models import Q
 
-from brokers.alerts.evaluation.state_machine import Slots
 from brokers.alerts.models import OnMissing
 from brokers.alerts.rules.compiled_rule import CompiledRule
 from brokers.alerts.rules.selection import FOREVER_MS, RULE_SLOT, RemovedObjects, RuleScope, build_scope_matcher
+from brokers.core.arrays import Slots
 from brokers.core.units.patterns import unescape_glob
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.series.metrics import Kind

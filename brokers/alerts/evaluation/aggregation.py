@@ -11,11 +11,12 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.alerts.evaluation.condition import Flags, Values
-from brokers.alerts.evaluation.state_machine import Slots, look_up_values_by_id
+from brokers.alerts.evaluation.condition import Values
+from brokers.alerts.evaluation.state_machine import look_up_values_by_id
 from brokers.alerts.rules.compiled_rule import CompiledRule
 from brokers.alerts.rules.selection import THE_RULE, RuleScope, merge_object_ids
 from brokers.alerts.values.samples import MetricSamples
+from brokers.core.arrays import Flags, Slots
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import SeriesByObject

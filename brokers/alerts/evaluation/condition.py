@@ -6,13 +6,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.models import OnMissing, Rule
+from brokers.core.arrays import Flags
 from brokers.core.clock import MINUTE_MS
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 
 Values = NDArray[np.float64]
-Flags = NDArray[np.bool_]
 
 # An alert resolves after its condition has been clear for the rule's `for` duration, clamped to this range.
 SETTLES_MS, SETTLES_LONGEST_MS = 60_000, 120_000

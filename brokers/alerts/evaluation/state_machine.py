@@ -14,12 +14,12 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.alerts.evaluation.condition import Condition, Flags, Values
+from brokers.alerts.evaluation.condition import Condition, Values
 from brokers.alerts.models import OnMissing
+from brokers.core.arrays import Flags, Slots
 from brokers.core.clock import HOUR_MS
 from brokers.metrics.series.rates import LATE_POLL_MS
 
-Slots = NDArray[np.uint32]
 Times = NDArray[np.int64]
 
 # The slowest metrics are polled every five minutes and can be a minute late.

@@ -8,8 +8,8 @@ from fnmatch import fnmatchcase, translate
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.alerts.evaluation.state_machine import Slots
 from brokers.alerts.models import Rule
+from brokers.core.arrays import Slots
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.streams import is_stream
 from brokers.registry.selection import EVERYTHING, NameSelection, is_dead_letter_detail, is_meant_to_wait, is_work_queue

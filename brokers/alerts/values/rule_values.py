@@ -13,12 +13,13 @@ from numpy.typing import NDArray
 
 from brokers.alerts.evaluation.aggregation import Aggregate, Aggregator, sum_known_objects
 from brokers.alerts.evaluation.condition import Condition, Values
-from brokers.alerts.evaluation.state_machine import COUNTS_MOST_MS, Slots
+from brokers.alerts.evaluation.state_machine import COUNTS_MOST_MS
 from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule, is_alertable_metric
 from brokers.alerts.rules.selection import THE_RULE, merge_object_ids
 from brokers.alerts.values import broker_outages
 from brokers.alerts.values.problem_flags import PROBLEMS, compute_problem_flags
 from brokers.alerts.values.samples import MetricSamples
+from brokers.core.arrays import Slots
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.consumer_states.state import ConsumerState

@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.evaluation.condition import Values
-from brokers.alerts.evaluation.state_machine import Slots
+from brokers.core.arrays import Slots
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import maximum
+from brokers.core.arrays import Flags, Floats, maximum
 from brokers.messages.models import RefusedPublishes
 from brokers.messages.sending.publishing.refusal_log import SAVE_EVERY_MS
 from brokers.metrics.series.current import get_metric_values_for_objects
@@ -19,8 +19,6 @@ from brokers.registry.slots import KnownObject
 from brokers.status.details import get_queue_traits
 from brokers.status.queue_capacity import LengthLimit
 
-Floats = NDArray[np.float64]
-Flags = NDArray[np.bool_]
 Rows = NDArray[np.intp]
 # A queue this close to its limit counts as full, because consumers briefly make room between readings.
 _SLACK, _LEAST_SLACK = 0.02, 10

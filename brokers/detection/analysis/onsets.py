@@ -6,12 +6,12 @@ from itertools import batched
 import numpy as np
 from msgspec.structs import replace
 
+from brokers.core.arrays import Floats
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.detection.detector import Context
 from brokers.detection.expectations.standing import find_first_poll_ms
 from brokers.findings.finding import Finding
 from brokers.metrics.consumer_states.state import ConsumerState
-from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.slots import BATCH

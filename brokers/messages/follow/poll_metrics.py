@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 from django.db.models import Exists, OuterRef
 
-from brokers.core.arrays import fmax, maximum
+from brokers.core.arrays import Floats, fmax, maximum
 from brokers.core.clock import MINUTE_MS
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.errors import ArchiveUnreadableError, MessageGoneError
@@ -19,7 +19,7 @@ from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.store.contents import read_content
 from brokers.messages.store.storage import get_stored_messages
 from brokers.metrics.consumer_states.state import ConsumerState
-from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.derive import compute_latest_slope
 from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.codec import Snapshot, Table

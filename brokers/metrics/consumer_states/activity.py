@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Floats
 
 _COUNTERS: Final = ("published", "delivered", "acknowledged", "redelivered")
 ACTIVITY_METRICS: Final = (*_COUNTERS, "ready", "unacked", "consumers", "prefetch", "uncounted")

@@ -2,8 +2,8 @@
 
 import numpy as np
 
-from brokers.core.arrays import maximum
-from brokers.metrics.consumer_states.queue_trends import Flags, Floats, QueueChanges
+from brokers.core.arrays import Flags, Floats, maximum
+from brokers.metrics.consumer_states.queue_trends import QueueChanges
 
 GROWTH_COLUMNS = (
     # The backlog before the rise, its highest value, the time since then, and the normal time between two highs.

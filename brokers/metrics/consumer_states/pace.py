@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.core.arrays import fmax, fmin, maximum, minimum
+from brokers.core.arrays import Flags, Floats, Slots, fmax, fmin, maximum, minimum
 from brokers.metrics.consumer_states.backlog_growth import GROWTH_COLUMNS, track_growth
 from brokers.metrics.consumer_states.pauses import GRACE_S, PAUSE_FIELDS, SHORTEST_S, Pauses, get_pauses
-from brokers.metrics.consumer_states.queue_trends import Flags, Floats, QueueChanges, Slots
+from brokers.metrics.consumer_states.queue_trends import QueueChanges
 from brokers.metrics.consumer_states.work_hints import CODES, WorkHints
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import build_reorder_function

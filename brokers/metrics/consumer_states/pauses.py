@@ -4,8 +4,7 @@ from dataclasses import dataclass, fields
 
 import numpy as np
 
-from brokers.core.arrays import maximum
-from brokers.metrics.consumer_states.queue_trends import Flags, Floats
+from brokers.core.arrays import Flags, Floats, maximum
 
 # A shorter pause can't be told from RabbitMQ's reporting delay.
 SHORTEST_S = 10.0

@@ -7,18 +7,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 import numpy as np
-from numpy.typing import NDArray
 
-from brokers.core.arrays import maximum, minimum
+from brokers.core.arrays import Flags, Floats, Slots, maximum, minimum
 from brokers.metrics.consumer_states.work_hints import WorkHints
 from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import build_reorder_function
 from brokers.metrics.series.metrics import STOCKS
-
-Floats = NDArray[np.float64]
-Flags = NDArray[np.bool_]
-Slots = NDArray[np.uint32]
 
 # The queue table columns that are used.
 METRICS = (

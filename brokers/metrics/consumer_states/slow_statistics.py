@@ -8,7 +8,8 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from brokers.metrics.consumer_states.queue_trends import METRICS, Floats, QueuePoll, QueueTrends
+from brokers.core.arrays import Floats
+from brokers.metrics.consumer_states.queue_trends import METRICS, QueuePoll, QueueTrends
 from brokers.metrics.consumer_states.state import update_consumer_states
 from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.series.current import build_reorder_function

@@ -12,12 +12,10 @@ from enum import IntEnum
 
 import numpy as np
 
-from brokers.core.arrays import fmax, maximum, minimum
+from brokers.core.arrays import Flags, Floats, fmax, maximum, minimum
 from brokers.metrics.consumer_states.pace import PaceVerdict, keep_missing_queues, select_pace_columns, update_paces
 from brokers.metrics.consumer_states.queue_trends import (
     COUNTERS,
-    Flags,
-    Floats,
     QueueChanges,
     QueuePoll,
     QueueTrends,

@@ -12,13 +12,10 @@ from collections import deque
 from dataclasses import dataclass, field
 
 import numpy as np
-from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats, Slots
 from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.series.current import build_reorder_function
-
-Floats = NDArray[np.float64]
-Slots = NDArray[np.uint32]
 
 # Polls further apart than this can't distinguish a 5 s interval from a longer one.
 NEAR_MS = 9_000

@@ -8,8 +8,8 @@ import threading
 from dataclasses import dataclass, field, replace
 
 import numpy as np
-from numpy.typing import NDArray
 
+from brokers.core.arrays import Flags, Floats
 from brokers.core.by_broker import BrokerCache
 from brokers.metrics.counters.depth_interval import DepthIntervalEstimator
 from brokers.metrics.counters.statistics_interval import BEAT_MS
@@ -38,8 +38,6 @@ from brokers.registry.slots import ObjectIndex
 
 # A column of the broker table, in seconds.
 INTERVAL = "statistics_interval"
-Floats = NDArray[np.float64]
-Flags = NDArray[np.bool_]
 
 
 @dataclass(slots=True)

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-Floats = NDArray[np.float64]
+from brokers.core.arrays import Floats
 
 # Queues report their depth every 5 s by default (see `depth_interval`), and slightly later when busy.
 # The management API always samples its counters every 5 s.

@@ -12,14 +12,9 @@ from dataclasses import dataclass, field
 from enum import IntFlag
 
 import numpy as np
-from numpy.typing import NDArray
 
-from brokers.core.arrays import fmax, maximum
+from brokers.core.arrays import Flags, Floats, Slots, fmax, maximum
 from brokers.metrics.series.current import build_reorder_function
-
-Floats = NDArray[np.float64]
-Flags = NDArray[np.bool_]
-Slots = NDArray[np.uint32]
 
 UNCOUNTED = "uncounted"
 UNCOUNTED_TRAFFIC = "AMQP 1.0, MQTT and (from 4.4) STOMP traffic"

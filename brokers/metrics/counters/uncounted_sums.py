@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.counters.uncounted import COUNTERS, LATELY_MS, Floats, MissedTraffic
+from brokers.core.arrays import Floats
+from brokers.metrics.counters.uncounted import COUNTERS, LATELY_MS, MissedTraffic
 from brokers.metrics.series.codec import Table
 
 # Publisher activity is counted per exchange.

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Floats
 from brokers.metrics.exits.failure_state import classify_failures
 from brokers.metrics.exits.ledger import MIN_READINGS, build_ledger, find_publishers, find_unbalanced_queues
 from brokers.metrics.exits.readings import (

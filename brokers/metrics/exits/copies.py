@@ -8,12 +8,10 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import fmax, maximum
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Floats, Slots, fmax, maximum
 from brokers.metrics.exits.readings import Reading, select_series
 from brokers.metrics.exits.routes import ExitRoutes
 
-Slots = NDArray[np.uint32]
 # So many messages can be on their way at either end of a period.
 _IN_FLIGHT = 3
 

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.core.arrays import maximum, minimum
-from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
+from brokers.core.arrays import Floats, maximum, minimum
+from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.exits.ledger import MIN_READINGS, Ledger, Starts, build_ledger, compute_increase, pick
 from brokers.metrics.exits.readings import load_readings, select_series
 from brokers.metrics.exits.routes import ExitRoutes

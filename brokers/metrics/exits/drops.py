@@ -7,9 +7,9 @@ from functools import cache, partial
 import msgspec
 import numpy as np
 
-from brokers.core.arrays import fmax, fmin
+from brokers.core.arrays import Floats, Slots, fmax, fmin
 from brokers.core.clock import MINUTE_MS
-from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.exits import frames as polls
 from brokers.metrics.exits.claims import UNCOUNTED_OUTFLOW, LoadSettings, find_claims
 from brokers.metrics.exits.routes import ExitSettings
@@ -105,7 +105,7 @@ def find_drops(
             )
 
 
-def _count_trusted(frames: Sequence[Snapshot], slots: polls.Slots, merged_ms: int) -> Floats:
+def _count_trusted(frames: Sequence[Snapshot], slots: Slots, merged_ms: int) -> Floats:
     """Return how much of each queue's last depth can't be a node's old statistics, which appear by `merged_ms`."""
     depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames])
     # A backlog that fell and came back may have been consumed since its lowest reading.

@@ -7,10 +7,9 @@ from enum import IntEnum
 
 import numpy as np
 
-from brokers.core.arrays import maximum, minimum
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Flags, Floats, maximum, minimum
 from brokers.metrics.exits.counts import SPAN_S, ExitCounts, count_exits
-from brokers.metrics.exits.ledger import Flags, Ledger, Starts, compute_increase, find_last, pick
+from brokers.metrics.exits.ledger import Ledger, Starts, compute_increase, find_last, pick
 
 
 class FailureState(IntEnum):

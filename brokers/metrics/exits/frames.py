@@ -4,9 +4,8 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 import numpy as np
-from numpy.typing import NDArray
 
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Floats, Slots
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.collected import COLLECTED_TOTAL
 from brokers.metrics.series.current import compute_total_messages, get_metric_values_for_objects
@@ -15,7 +14,6 @@ from brokers.metrics.series.metrics import STOCKS, Kind
 from brokers.metrics.series.past_snapshots import read_snapshots_at
 from brokers.metrics.series.reduced_snapshots import TOTAL
 
-Slots = NDArray[np.uint32]
 OUTFLOWS = ("delivered", "acknowledged")
 _COUNTERS = (*OUTFLOWS, "published")
 _GAUGES = (*STOCKS, COLLECTED_TOTAL, "consumers", "uncounted")

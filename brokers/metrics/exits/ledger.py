@@ -15,13 +15,11 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import fmax, maximum, minimum
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Flags, Floats, fmax, maximum, minimum
 from brokers.metrics.exits.copies import count_copies, flag_lossy, narrow_by_rejections
 from brokers.metrics.exits.readings import COUNTERS, STATE, Reading, align_queues, select_series
 from brokers.metrics.exits.routes import ExitRoutes, ExitSettings
 
-Flags = NDArray[np.bool_]
 # One row of a ledger for each queue.
 Starts = NDArray[np.intp]
 # A reading normally counts once the next one confirms it. If readings are this far apart, that would take too long.

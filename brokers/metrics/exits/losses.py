@@ -9,8 +9,9 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
-from brokers.metrics.exits.ledger import Flags, Ledger, build_ledger, find_publishers, find_unbalanced_queues
+from brokers.core.arrays import Flags, Floats
+from brokers.metrics.counters.statistics_interval import BEAT_MS
+from brokers.metrics.exits.ledger import Ledger, build_ledger, find_publishers, find_unbalanced_queues
 from brokers.metrics.exits.readings import Reading, select_series
 from brokers.metrics.exits.routes import ExitRoutes
 from brokers.metrics.exits.shortfalls import Shortfalls, count_unacked_exits, measure_shortfalls

@@ -10,7 +10,7 @@ import re
 import msgspec
 import numpy as np
 
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Floats
 from brokers.metrics.exits.routes import ExitRoutes, ExitSettings
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.current import build_reorder_function

@@ -11,8 +11,8 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.core.by_broker import BrokerCache
-from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.metrics.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.metrics.series.compact import KEEP_MS

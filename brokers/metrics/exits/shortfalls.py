@@ -8,9 +8,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.core.arrays import fmax, maximum, minimum
-from brokers.metrics.counters.statistics_interval import Floats
-from brokers.metrics.exits.ledger import Flags, Ledger, count_waiting_requeues
+from brokers.core.arrays import Flags, Floats, fmax, maximum, minimum
+from brokers.metrics.exits.ledger import Ledger, count_waiting_requeues
 from brokers.rabbitmq.dead_letters.routes import Reason
 
 # Without a queue TTL, messages must leave in this many steps to show that they have their own TTL and weren't purged.

@@ -10,10 +10,10 @@ The totals are 32-bit integers that wrap around. Results are correct for queues 
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.core.clock import DAY_MS
 from brokers.metrics.series.current import find_common_indexes
 
-Floats = NDArray[np.float64]
 Counts = NDArray[np.uint32]
 
 # The maximum distance between checkpoints as a fraction of their age, if polls are frequent enough.

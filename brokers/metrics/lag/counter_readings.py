@@ -3,8 +3,8 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import maximum, minimum
-from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats, QueueCounters
+from brokers.core.arrays import Floats, maximum, minimum
+from brokers.metrics.counters.statistics_interval import BEAT_MS, QueueCounters
 from brokers.metrics.lag.flow_state import CounterState
 
 # A counter that was not read is extrapolated at its last rate for this long, or for 1.5 times its reading interval if

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import fmax, fmin, maximum, minimum
-from brokers.metrics.counters.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCounters
+from brokers.core.arrays import Floats, fmax, fmin, maximum, minimum
+from brokers.metrics.counters.statistics_interval import BEAT_MS, SAMPLED_MS, QueueCounters
 from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.lag import surplus
 from brokers.metrics.lag.counter_readings import (

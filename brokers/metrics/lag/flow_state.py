@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from brokers.metrics.counters.statistics_interval import Floats
+from brokers.core.arrays import Floats
 
 # Maps an array to a new set of queues. The second argument is the value for queues that were not in the old set.
 Aligner = Callable[[Floats, float], Floats]

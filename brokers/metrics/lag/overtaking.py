@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.counters.statistics_interval import Floats, QueueCounters
+from brokers.core.arrays import Floats
+from brokers.metrics.counters.statistics_interval import QueueCounters
 from brokers.metrics.series.current import build_reorder_function
 
 _HELD_MS = 30_000

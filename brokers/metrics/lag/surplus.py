@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import fmin, maximum, minimum
-from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats, QueueCounters
+from brokers.core.arrays import Floats, fmin, maximum, minimum
+from brokers.metrics.counters.statistics_interval import BEAT_MS, QueueCounters
 from brokers.metrics.lag.counter_readings import Counted, compute_net_inflow_range
 from brokers.metrics.lag.flow_state import FlowState
 

@@ -10,8 +10,8 @@ from enum import IntEnum
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import fmin, maximum, minimum
-from brokers.metrics.counters.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCounters
+from brokers.core.arrays import Floats, fmin, maximum, minimum
+from brokers.metrics.counters.statistics_interval import BEAT_MS, SAMPLED_MS, QueueCounters
 from brokers.metrics.lag.arrivals import HORIZON_MS, SPACING, ArrivalHistory, Counts, wrap_to_uint32
 from brokers.metrics.lag.counter_readings import compute_extrapolation_limit_ms
 from brokers.metrics.lag.flow import QueueFlow, update_flow_estimates

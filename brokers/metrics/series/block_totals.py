@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.core.arrays import fmax, fmin
+from brokers.core.arrays import Floats, fmax, fmin
 from brokers.metrics.series import blocks
-from brokers.metrics.series.columns import CorruptBlockError, Floats
+from brokers.metrics.series.columns import CorruptBlockError
 from brokers.metrics.series.current import find_common_indexes
 from brokers.metrics.series.history_segment import (
     KEPT,

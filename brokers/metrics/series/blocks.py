@@ -20,8 +20,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.metrics.series import columns as coding
-from brokers.metrics.series.columns import UNREADABLE, CorruptBlockError, Floats, MatrixHeader
+from brokers.metrics.series.columns import UNREADABLE, CorruptBlockError, MatrixHeader
 from brokers.metrics.series.samples import TIME_FIELDS, SampleTimes
 
 GROUP = 64

@@ -19,9 +19,9 @@ import zstandard
 from numpy.typing import NDArray
 from pcodec import ChunkConfig, PagingSpec, wrapped
 
+from brokers.core.arrays import Floats
 from brokers.metrics.series import deltas
 
-Floats = NDArray[np.float64]
 PAGE_ROWS = 4
 # float64 represents integers exactly up to this value.
 _EXACT = 2.0**53

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.metrics.series import blocks, spans
-from brokers.metrics.series.columns import Floats
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import RATES, Kind
 from brokers.metrics.series.samples import SampleTimes

@@ -8,10 +8,11 @@ from itertools import chain
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.core.versions import recheck_caches
 from brokers.metrics.series import block_totals, blocks, snapshots
 from brokers.metrics.series.blob_cache import iter_blobs
-from brokers.metrics.series.columns import CorruptBlockError, Floats
+from brokers.metrics.series.columns import CorruptBlockError
 from brokers.metrics.series.coverage import TimeRangeWithResolution, choose_resolution_per_subrange
 from brokers.metrics.series.history_segment import (
     ALL_FIELDS,

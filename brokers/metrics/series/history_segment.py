@@ -8,9 +8,10 @@ from functools import partial
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.metrics.series import blocks, snapshots
 from brokers.metrics.series.codec import PackedTable
-from brokers.metrics.series.columns import CorruptBlockError, Floats
+from brokers.metrics.series.columns import CorruptBlockError
 from brokers.metrics.series.coverage import TimeRangeWithResolution
 from brokers.metrics.series.current import find_common_indexes
 from brokers.metrics.series.index import SnapshotRow

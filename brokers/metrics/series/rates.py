@@ -3,6 +3,8 @@
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
+
 # Polls that are more than this many intervals apart are late, or some have failed.
 GAP_CADENCES = 2.5
 # Polls on an overloaded machine can be this far apart without leaving a gap.
@@ -14,8 +16,6 @@ HOLDS_LONGEST_MS, HOLDS_READINGS = 900_000, 2.0
 # RabbitMQ updates per-object statistics every 5 s. A rate over a shorter span would show that cycle rather than the
 # traffic.
 MIN_RATE_SPAN_MS = 9_000
-
-Floats = NDArray[np.float64]
 
 
 def compute_rates(times_ms: NDArray[np.int64], counter: Floats, gap_ms: float | Floats) -> Floats:

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.metrics.series.metrics import METRICS, RATES, Kind, MetricType
 from brokers.metrics.series.rates import (
     HOLDS_LONGEST_MS,
     HOLDS_MS,
     MIN_RATE_SPAN_MS,
-    Floats,
     compute_counter_increases,
     compute_gap_thresholds_ms,
     compute_rates_with_forward_fill,

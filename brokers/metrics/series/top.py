@@ -7,12 +7,12 @@ from typing import Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.history import History, compute_lookback_ms, open_history, retry_read_if_history_compacted
 from brokers.metrics.series.history_segment import ALL_FIELDS
 from brokers.metrics.series.metrics import RATES, Kind
-from brokers.metrics.series.rates import Floats
 from brokers.metrics.series.samples import MetricSamples, aggregate_samples, compute_display_values
 
 By = Literal["mean", "max", "min", "last"]

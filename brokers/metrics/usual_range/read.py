@@ -7,6 +7,7 @@ from functools import lru_cache, partial
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Slots
 from brokers.core.by_broker import BrokerCache
 from brokers.core.clock import HOUR_MS, WEEK_MS
 from brokers.metrics.collected import read_metrics_with_collected
@@ -24,8 +25,6 @@ from brokers.metrics.usual_range.method import (
     UsualRange,
     compute_usual_range,
 )
-
-Slots = NDArray[np.uint32]
 
 # Earlier weeks don't change, so ranges are computed and cached for whole hours.
 # A backtest's period is not cached: 30 days of 10,000 queues would take 1 GB.

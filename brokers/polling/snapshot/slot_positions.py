@@ -11,10 +11,10 @@ from typing import Any, cast
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.metrics.series.current import build_reorder_function
 
 Slots = NDArray[np.int64]
-Floats = NDArray[np.float64]
 
 # Number of polls that an unused entry is kept, if it has been reused before and if it hasn't. Expensive families are
 # fetched only every second or fourth poll.

@@ -8,11 +8,12 @@ import numpy as np
 
 from brokers.alerts.backtest import Backtest, SimulatedAlert, read_aggregate_history
 from brokers.alerts.evaluation.condition import Values
-from brokers.alerts.evaluation.state_machine import Slots, Times
+from brokers.alerts.evaluation.state_machine import Times
 from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.rules.selection import RULE_SLOT, find_matching_object_ids
 from brokers.alerts.values.rule_values import compute_ratios_to_usual_range, pick_worst_values, read_downtime_samples
 from brokers.alerts.values.samples import MetricSamples
+from brokers.core.arrays import Slots
 from brokers.core.text.formats import format_display_name
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.read import rank_objects_by_metric

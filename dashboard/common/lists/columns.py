@@ -8,10 +8,10 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from dashboard.common.lists.query import ListQuery
 from dashboard.core.cells import Cell
 
-Floats = NDArray[np.float64]
 Indices = NDArray[np.intp]
 # R is a list's full set of rows, and L is a single row.
 

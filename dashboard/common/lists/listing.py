@@ -8,11 +8,12 @@ from typing import Any, ClassVar, Protocol
 import msgspec
 from django.urls import reverse
 
+from brokers.core.arrays import Floats
 from brokers.core.text import formats
 from brokers.core.text.formats import format_display_name
 from brokers.rabbitmq.operations.operation import Operation
 from dashboard.accounts.rights import Rights
-from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell, Tag
+from dashboard.common.lists.columns import Column, Indices, StaticCell, Tag
 from dashboard.common.lists.query import ListQuery, describe_invalid_params, parse_list_query
 from dashboard.common.lists.selection import Selection
 from dashboard.common.metrics.facts import VisibleBrokerState

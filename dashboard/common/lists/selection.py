@@ -7,7 +7,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from dashboard.common.lists.columns import Floats, Indices
+from brokers.core.arrays import Floats
+from dashboard.common.lists.columns import Indices
 from dashboard.common.lists.query import ListQuery
 
 

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Flags, Floats
 from brokers.core.by_broker import BrokerCache
 from brokers.core.object_cache import cache_per_object
 from brokers.metrics.current_values import get_metric_column
@@ -27,8 +28,6 @@ from brokers.registry.slots import KnownObject
 from dashboard.common.metrics.read_time import get_metric_last_read_time_ms
 from dashboard.common.queues.verdicts import QueueVerdict, Verdicts
 
-Floats = NDArray[np.float64]
-Flags = NDArray[np.bool_]
 Codes = NDArray[np.int32]
 Indices = NDArray[np.intp]
 

@@ -12,9 +12,10 @@ from functools import lru_cache
 import numpy as np
 
 from brokers.alerts.models import Alert, AlertPhase
+from brokers.core.arrays import Flags, Floats
 from brokers.core.text.wording import format_quantity
 from brokers.metrics.series.metrics import Kind
-from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, Indices, QueueRows
+from dashboard.common.queues.arrays import BrokerQueues, Indices, QueueRows
 from dashboard.common.queues.recent_steps import find_recent_actions
 from dashboard.common.queues.state_names import STATE_BADGES, Badge, State
 from dashboard.common.queues.states import get_state_by_rank, get_state_rank, get_state_ranks

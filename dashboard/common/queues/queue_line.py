@@ -7,13 +7,14 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.metrics.definition import Form
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.registry.slots import KnownObject
 from dashboard.common.lists.cell_cache import CellCache
-from dashboard.common.lists.columns import Column, Floats, Indices
+from dashboard.common.lists.columns import Column, Indices
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.cell_keys import build_queue_key
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown

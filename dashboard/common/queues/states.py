@@ -11,6 +11,7 @@ from typing import Any
 
 import numpy as np
 
+from brokers.core.arrays import Flags, Floats
 from brokers.detection.analysis.message_loss import flag_overflowing_queues
 from brokers.findings.codes import Code
 from brokers.findings.silences.cache import list_queues_with_expected_drops
@@ -22,7 +23,7 @@ from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.temporary_queues import is_known_as_temporary
 from brokers.status.summary import summarize_snapshot
 from brokers.status.text.consumers import describe_consumer_state
-from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
+from dashboard.common.queues.arrays import BrokerQueues, QueueRows
 from dashboard.common.queues.state_names import STATE_BADGES, State
 
 # The states that describe how well consumers keep up. They are shown with supporting metrics.

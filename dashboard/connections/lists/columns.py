@@ -5,9 +5,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from brokers.core.arrays import Floats
 from brokers.core.text import formats
 from brokers.rabbitmq.connections.clients import ClientState
-from dashboard.common.lists.columns import Column, Floats, StaticCell
+from dashboard.common.lists.columns import Column, StaticCell
 from dashboard.common.lists.listing import build_broker_column
 from dashboard.common.lists.selection import compute_ranks
 from dashboard.common.metrics import cell_builders

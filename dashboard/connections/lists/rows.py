@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from brokers.core.arrays import Floats
 from brokers.polling.state import Condition
 from brokers.rabbitmq.connections.clients import ClientConnection, ClientState
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
-from dashboard.common.lists.columns import Floats
 from dashboard.common.lists.listing import BrokerRowData
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.on_demand import PATIENCE_S

@@ -9,11 +9,11 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.core.by_broker import BrokerCache
 from brokers.core.clock import DAY_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.series.metrics import Kind
-from dashboard.common.queues.arrays import Floats
 
 STEP_MS = 900_000
 POINTS = DAY_MS // STEP_MS + 1

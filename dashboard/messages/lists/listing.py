@@ -11,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, Field
 
+from brokers.core.arrays import Flags, Floats
 from brokers.core.clock import HOUR_MS
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_replay_form_url
@@ -30,7 +31,7 @@ from dashboard.common.lists.selection import Selection, compute_sort_order
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import describe_lag_calculation
-from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
+from dashboard.common.queues.arrays import BrokerQueues, QueueRows
 from dashboard.common.queues.queue_line import (
     COLLECTED_COLUMN,
     QueueColumn,

@@ -4,10 +4,11 @@ from collections.abc import Mapping
 
 import numpy as np
 
+from brokers.core.arrays import Flags, Floats
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.core.text.wording import format_quantity
-from dashboard.common.queues.arrays import Flags, Floats, QueueRows
+from dashboard.common.queues.arrays import QueueRows
 from dashboard.core.cells import Cell, Cells
 
 # Messages per minute. Growth that rounds to zero is ignored.

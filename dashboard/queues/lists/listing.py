@@ -6,13 +6,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Floats
 from brokers.core.text.queue_links import build_queue_url
 from brokers.core.text.wording import format_truncated_list
 from brokers.metrics.series.metrics import Kind
 from brokers.teams.document import NO_TEAM
 from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.broker_polling import build_polling_summary, load_poll_state
-from dashboard.common.lists.columns import Floats, Indices, Tag
+from dashboard.common.lists.columns import Indices, Tag
 from dashboard.common.lists.listing import Listing, Row
 from dashboard.common.lists.selection import Selection
 from dashboard.common.metrics.facts import VisibleBrokerState

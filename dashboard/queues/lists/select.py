@@ -7,10 +7,11 @@ import re2
 from numpy.typing import NDArray
 
 from brokers.core import clock
+from brokers.core.arrays import Flags
 from brokers.registry.selection import NameSelection
 from brokers.teams.document import NO_TEAM
 from dashboard.common.lists.selection import Selection, compute_sort_order
-from dashboard.common.queues.arrays import Flags, Indices, QueueRows, TextColumn
+from dashboard.common.queues.arrays import Indices, QueueRows, TextColumn
 from dashboard.common.queues.owners import get_owner_column
 from dashboard.common.queues.state_names import State
 from dashboard.common.queues.states import flag_queues_in_state, get_state_rank, get_state_ranks

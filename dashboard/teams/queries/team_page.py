@@ -7,9 +7,10 @@ from fnmatch import fnmatchcase
 from django.db.models import Count
 
 from brokers.alerts.models import Channel, Rule
+from brokers.core.arrays import Flags
 from brokers.teams.document import PatternDocument
 from brokers.teams.models import Membership, QueueProfile, Team
-from dashboard.common.queues.arrays import Flags, QueueRows
+from dashboard.common.queues.arrays import QueueRows
 from dashboard.common.queues.owners import get_owner_column
 from dashboard.teams.queries.directory import VisibleTeams
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import msgspec
 import numpy as np
 
+from brokers.core.arrays import Floats
 from brokers.core.text.queue_links import build_exchange_url
 from brokers.findings.current import get_current_findings
 from brokers.metrics.current_values import get_metric_column
@@ -14,7 +15,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail
 from brokers.registry.slots import KnownObject
 from dashboard.accounts.rights import Rights
-from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell, Tag
+from dashboard.common.lists.columns import Column, Indices, StaticCell, Tag
 from dashboard.common.lists.listing import BrokerRowData, Listing, Row, build_broker_column
 from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
 from dashboard.common.lists.selection import Selection, compute_ranks, compute_sort_order

@@ -10,6 +10,7 @@ import numpy as np
 from django.urls import reverse
 
 from brokers.core import clock
+from brokers.core.arrays import Floats
 from brokers.core.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.hosting import describe_how_to_enable_plugins
@@ -20,7 +21,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
-from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell
+from dashboard.common.lists.columns import Column, Indices, StaticCell
 from dashboard.common.lists.listing import BrokerRowData, Listing, Row, build_broker_column
 from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
 from dashboard.common.lists.selection import Selection, compute_ranks, compute_sort_order

@@ -5,11 +5,11 @@ from functools import cache, partial
 
 import numpy as np
 
+from brokers.core.arrays import Flags
 from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS
 from brokers.detection.detectors.disappearances.events import Cause, Event
 from brokers.detection.expectations.standing import find_first_listing_ms
 from brokers.metrics.exits.frames import read_queues
-from brokers.metrics.exits.ledger import Flags
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.past_snapshots import read_snapshots_at
 from brokers.registry.slots import KnownObject

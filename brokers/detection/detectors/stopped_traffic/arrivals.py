@@ -2,8 +2,8 @@
 
 import numpy as np
 
+from brokers.core.arrays import Flags, Floats
 from brokers.core.clock import MINUTE_MS
-from brokers.metrics.consumer_states.queue_trends import Flags, Floats
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestSnapshot

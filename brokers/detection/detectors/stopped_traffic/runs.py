@@ -7,8 +7,9 @@ import numpy as np
 import zstandard
 from numpy.typing import NDArray
 
+from brokers.core.arrays import Flags
+
 Integers = NDArray[np.int64]
-Flags = NDArray[np.bool_]
 
 # Longer than a restart of the publisher, and short enough to notify within five minutes.
 SILENCE_S: Final = 170

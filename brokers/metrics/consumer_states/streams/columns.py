@@ -5,9 +5,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from brokers.core.arrays import Floats
 from brokers.core.clock import MINUTE_MS
 from brokers.metrics.consumer_states.pace import get_declared_pauses
-from brokers.metrics.consumer_states.queue_trends import Floats
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.consumer_states.streams.positions import MISSING_MS, Position, StreamPositions
 from brokers.metrics.consumer_states.work_hints import WorkHints
