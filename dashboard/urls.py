@@ -6,7 +6,7 @@ from dashboard.access import urls as access
 from dashboard.accounts import urls as accounts
 from dashboard.accounts.views.own_account import sign_in
 from dashboard.alerts import urls as alerts
-from dashboard.audit_log import urls as audit_log
+from dashboard.audit_log import views as audit_log
 from dashboard.charts import urls as charts
 from dashboard.cluster import urls as cluster
 from dashboard.connections import urls as connections
@@ -16,10 +16,10 @@ from dashboard.dashboards import urls as dashboards
 from dashboard.install import urls as install
 from dashboard.messages import urls as messages
 from dashboard.operations import urls as operations
-from dashboard.overview import urls as overview
+from dashboard.overview import views as overview
 from dashboard.problems import urls as problems
 from dashboard.queues import urls as queues
-from dashboard.reports import urls as reports
+from dashboard.reports import views as reports
 from dashboard.setup import urls as setup
 from dashboard.shell import urls as shell
 from dashboard.teams import urls as teams

@@ -15,7 +15,7 @@ from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.policies.copies import is_own_policy
 from brokers.rabbitmq.policies.limits import PolicyEdit
 from brokers.rabbitmq.policies.policy import find_matching_policy
-from brokers.rabbitmq.routing.keys import Key, StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import Key, StepBudget
 from brokers.topology.reading import Topology
 
 
@@ -137,13 +137,13 @@ def find_removed_routes(before: Topology, after: Topology) -> Iterator[tuple[str
             continue
         # Without the names, queues with the same settings share their results.
         ways = replace(old, name=""), replace(new, name="")
-        keys = (*keys_by_queue.get(name, ()), build_literal_routing_key(name))
+        keys = (*keys_by_queue.get(name, ()), Key(name))
         if stranded := next(filter(None, (find_stranded_key(*ways, key) for key in keys)), None):
             yield name, _describe_removal(after, old, new, stranded)
 
 
 def _get_dead_letter_key(settings: DeadLetterSettings, key: Key) -> Key:
-    return key if settings.key is None else build_literal_routing_key(settings.key)
+    return key if settings.key is None else Key(settings.key)
 
 
 def _route(topology: Topology, settings: DeadLetterSettings, key: Key) -> frozenset[tuple[str, Key]]:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from brokers.rabbitmq.routing.keys import Key, StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import Key, StepBudget
 from brokers.rabbitmq.routing.simulation import Router
 
 # A queue that a message reached, and the routing key or key pattern that it has there.
@@ -77,7 +77,7 @@ class DeadLetterRouter:
         if self._bound is None:
             self._bound = self._router.get_binding_keys_by_queue(self._budget)
         keys = frozenset(self._bound.get(queue.name, ()))
-        return keys or frozenset({build_literal_routing_key(queue.name)})
+        return keys or frozenset({Key(queue.name)})
 
     def find_dead_letter_targets(self, queue: DeadLetterSettings) -> frozenset[Step]:
         """Return the queues that directly receive this queue's dead letters, each with its routing key."""
@@ -87,7 +87,7 @@ class DeadLetterRouter:
             # A message can always have been published straight to the queue through the default exchange.
             ways = {
                 self.get_dead_letter_exchange_and_key((queue.name, key))
-                for key in self.get_routing_keys(queue) | {build_literal_routing_key(queue.name)}
+                for key in self.get_routing_keys(queue) | {Key(queue.name)}
             }
             reached = [self.find_destinations(way) for way in ways]
             self._first[queue.name] = reached[0] if len(reached) == 1 else frozenset().union(*reached)
@@ -99,7 +99,7 @@ class DeadLetterRouter:
         queue = self.queues[name]
         if queue.exchange is None:
             return None
-        return queue.exchange, build_literal_routing_key(queue.key) if queue.key is not None else key
+        return queue.exchange, Key(queue.key) if queue.key is not None else key
 
     def find_destinations(self, way: Way | None) -> frozenset[Step]:
         """Return each queue that receives a message sent this way, with the routing key that it has there."""

@@ -7,7 +7,7 @@ of every message, including those that are dead-lettered for a retry.
 from collections.abc import Iterable, Set
 
 from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
-from brokers.rabbitmq.routing.keys import StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import Key, StepBudget
 from brokers.rabbitmq.routing.simulation import Router
 
 # A placeholder for a wildcard in a routing key. Only another wildcard matches it.
@@ -43,7 +43,7 @@ def find_queues_fed_by_publishers(
         elif bound and router.get_exchange_type(exchange) in {"direct", "topic"}:
             for key in {binding.key for binding in bindings if binding.name in work_queues}:
                 example = ".".join(_ANY_WORD if word in {"*", "#"} else word for word in key.split("."))
-                reached = router.find_possible_destinations(exchange, build_literal_routing_key(example), budget)
+                reached = router.find_possible_destinations(exchange, Key(example), budget)
                 fed |= {name for name, _ in reached} & bound
     return fed
 

@@ -53,10 +53,6 @@ def split_key_into_words(text: str) -> tuple[str, ...]:
 ANY_KEY = Key(MANY, pattern=True)
 
 
-def build_literal_routing_key(text: str) -> Key:
-    return Key(text)
-
-
 def parse_topic_binding_key(text: str) -> Key:
     """Convert a topic binding's key to a Key, marking it as a pattern if it contains a wildcard."""
     return Key(text, pattern=any(word in {ONE, MANY} for word in split_key_into_words(text)))

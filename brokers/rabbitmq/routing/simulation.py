@@ -18,7 +18,6 @@ from brokers.rabbitmq.routing.keys import (
     Key,
     StepBudget,
     TopicIndex,
-    build_literal_routing_key,
     parse_topic_binding_key,
 )
 from brokers.rabbitmq.versions import parse_version_numbers
@@ -150,7 +149,7 @@ class Router:
         """Return each step of the route that a message takes when published with these routing keys."""
         return self._walk_exchanges(
             exchange,
-            tuple(map(build_literal_routing_key, keys)),
+            tuple(map(Key, keys)),
             headers_to_api_json(headers, old=self.old),
             StepBudget(),
         )
@@ -251,7 +250,7 @@ class Router:
                         place,
                         key.pick_more_specific_key(get_key_pattern_for_binding(bound.type, pattern))
                         if is_topic
-                        else build_literal_routing_key(pattern),
+                        else Key(pattern),
                     )
                     for pattern, place in bound.topics.find_matches(key, budget)
                 ]
@@ -291,7 +290,7 @@ def get_routing_type(exchange: Exchange) -> str:
 def get_key_pattern_for_binding(exchange_type: str, key: str) -> Key:
     """Return the routing key or key pattern that a binding accepts, given the exchange type."""
     if exchange_type == "direct":
-        return build_literal_routing_key(key)
+        return Key(key)
     if exchange_type != "topic":
         return ANY_KEY
     return parse_topic_binding_key(key)

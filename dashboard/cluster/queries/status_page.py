@@ -13,7 +13,7 @@ from dashboard.problems.queries.system_problems import (
     list_open_system_problems,
 )
 from dashboard.problems.system import report
-from dashboard.problems.system.status import SystemStatus, read_system_status
+from dashboard.problems.system.status import SystemStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ def build_status_page(rights: Rights, now_ms: int) -> StatusPage:
     collector = build_collector_page(rights, now_ms)
     if not can_see_system_status(rights):
         return StatusPage(collector, collector.cells)
-    status = read_system_status(now_ms)
+    status = SystemStatus(now_ms)
     active_ids = {problem.pk for problem in status.active_problems}
     problems = tuple(replace(row, is_resolving=row.id not in active_ids) for row in list_open_system_problems(rights))
     page = StatusPage(collector, dict(collector.cells), problems)

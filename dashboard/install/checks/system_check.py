@@ -8,7 +8,7 @@ from brokers.notifications.channels.services import get_deprecation_warning
 from dashboard.common.process_checks.finding import Finding
 from dashboard.integrations.cli.output import escape_for_terminal
 from dashboard.problems.system.report import summarize_status
-from dashboard.problems.system.status import read_system_status
+from dashboard.problems.system.status import SystemStatus
 
 _AREAS: dict[str, str] = {
     SystemKind.TASK: "Tasks",
@@ -23,7 +23,7 @@ _AREAS: dict[str, str] = {
 
 def check_system_status() -> Iterator[Finding]:
     """Yield each area's problems, or else its summary. Only a critical problem fails the check."""
-    status = read_system_status(clock.now_ms())
+    status = SystemStatus(clock.now_ms())
     for line in summarize_status(status):
         problems = [one for one in status.active_problems if _AREAS[one.kind] == line.name]
         for problem in problems:

@@ -19,7 +19,7 @@ from brokers.polling.state import Condition, get_broker_state
 from brokers.registry.models import Broker
 from dashboard.integrations.prometheus.broker_metrics import BrokerMetricsCollector, SeriesLimits
 from dashboard.integrations.prometheus.queue_selection import QueueSelection
-from dashboard.problems.system.status import SystemStatus, read_system_status
+from dashboard.problems.system.status import SystemStatus
 from dashboard.shell.live.snapshot_watcher import count_open_sockets
 
 
@@ -68,7 +68,7 @@ def build_prometheus_registry(now_ms: int, selection: QueueSelection) -> Collect
     """Return a new registry for one scrape, with Warren's health, broker and process metrics."""
     collectors = CollectorRegistry(auto_describe=False)
     collectors.register(HealthMetricsCollector(now_ms))
-    collectors.register(SystemMetricsCollector(read_system_status(now_ms)))
+    collectors.register(SystemMetricsCollector(SystemStatus(now_ms)))
     bounds = SeriesLimits(settings.WARREN_METRICS_QUEUES, settings.WARREN_METRICS_VHOSTS)
     collectors.register(BrokerMetricsCollector(now_ms, bounds, selection))
     ProcessCollector(registry=collectors)

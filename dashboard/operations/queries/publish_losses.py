@@ -33,7 +33,7 @@ from brokers.rabbitmq.management.decoding import decode_object
 from brokers.rabbitmq.management.structs import ApiStruct, Binding, Exchange, Policy, Queue
 from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
-from brokers.rabbitmq.routing.keys import ANY_KEY, Key, StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import ANY_KEY, Key, StepBudget
 from brokers.rabbitmq.routing.simulation import DEFAULT_EXCHANGE, Router, get_cc_routing_keys
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.queue_counter import READ_SINGLY, QueueCounter, estimate_ready_bytes
@@ -74,7 +74,7 @@ class Arrivals:
             inflow.body_bytes += count * len(message.body)
             inflow.property_bytes += count * len(message.properties)
             if len(inflow.keys) < _KEYS_KEPT:
-                inflow.keys.add(build_literal_routing_key(key))
+                inflow.keys.add(Key(key))
         return names
 
     def add_with_any_key(self, count: int, size: int) -> None:
@@ -91,7 +91,7 @@ class Arrivals:
         if (queue := self._get_queue(name)) is None:
             return
         ready = self._count_ready(queue)
-        self._inflows[name].keys.add(build_literal_routing_key(name))
+        self._inflows[name].keys.add(Key(name))
         if ready != 0:
             self._pass_on(queue, min(count, ready or count), self._find_dead_letter_targets(queue))
 
@@ -190,7 +190,7 @@ class Arrivals:
         if settings.key is None:
             keys = {*self._binding_keys.get(queue.name, ()), *self._inflows[queue.name].keys}
         else:
-            keys = {build_literal_routing_key(settings.key)}
+            keys = {Key(settings.key)}
         targets: dict[str, set[Key]] = defaultdict(set)
         for key in keys:
             reached = self._vhost_router.find_possible_destinations(settings.exchange, key, StepBudget(sys.maxsize))

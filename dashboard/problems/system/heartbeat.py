@@ -11,14 +11,14 @@ from brokers.jobs.periodic.parts import record_failure, record_skip
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.outgoing import post
 from dashboard.problems.system.self_check import check_faults
-from dashboard.problems.system.status import read_system_status
+from dashboard.problems.system.status import SystemStatus
 
 logger = logging.getLogger(__name__)
 
 
 def beat() -> bool:
     """Ping WARREN_HEARTBEAT_URL unless an alert might reach nobody. Return whether the ping succeeded."""
-    status = read_system_status(clock.now_ms())
+    status = SystemStatus(clock.now_ms())
     if not status.is_self_check_running:
         # The self-check can't report its own failure. If this fails too, no ping is sent.
         check_faults(SystemKind.TASK, status.now_ms)

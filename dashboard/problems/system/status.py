@@ -25,11 +25,6 @@ _LATE_MS = 90_000
 _REPORT_MS = 2 * MINUTE_MS
 
 
-def read_system_status(now_ms: int) -> SystemStatus:
-    """Return Warren's own health. This doesn't check permissions."""
-    return SystemStatus(now_ms)
-
-
 class SystemStatus:
     """Each fact is read on first use, so the heartbeat depends only on the facts that it needs."""
 

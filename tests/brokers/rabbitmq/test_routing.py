@@ -18,7 +18,6 @@ from brokers.rabbitmq.routing.keys import (
     Key,
     StepBudget,
     TopicIndex,
-    build_literal_routing_key,
     parse_topic_binding_key,
 )
 from brokers.rabbitmq.routing.simulation import Router
@@ -68,7 +67,7 @@ def test_topic_matching_agrees_with_the_reference_implementation(patterns: list[
     for number, pattern in enumerate(patterns):
         index.add(pattern, number)
     expected = {n for n, pattern in enumerate(patterns) if matches(words(pattern), words(key))}
-    assert {place for _, place in index.find_matches(build_literal_routing_key(key), StepBudget())} == expected
+    assert {place for _, place in index.find_matches(Key(key), StepBudget())} == expected
 
 
 @given(SHORT_PATTERNS, SHORT_PATTERNS)
@@ -91,19 +90,15 @@ def test_topic_index_finds_overlapping_patterns(one: str, other: str) -> None:
 def test_wildcards_in_direct_bindings_are_literal(key: str, pattern: str) -> None:
     index: TopicIndex[str] = TopicIndex()
     index.add(pattern, "there", literal=True)
-    assert bool(list(index.find_matches(build_literal_routing_key(key), StepBudget()))) == (key == pattern)
+    assert bool(list(index.find_matches(Key(key), StepBudget()))) == (key == pattern)
 
 
 def test_more_specific_routing_key_is_preferred() -> None:
     assert ANY_KEY.pick_more_specific_key(parse_topic_binding_key("a.#")) == parse_topic_binding_key("a.#")
-    assert parse_topic_binding_key("a.#").pick_more_specific_key(
-        build_literal_routing_key("a.b")
-    ) == build_literal_routing_key("a.b")
-    assert build_literal_routing_key("a.b").pick_more_specific_key(
-        parse_topic_binding_key("a.#")
-    ) == build_literal_routing_key("a.b")
+    assert parse_topic_binding_key("a.#").pick_more_specific_key(Key("a.b")) == Key("a.b")
+    assert Key("a.b").pick_more_specific_key(parse_topic_binding_key("a.#")) == Key("a.b")
     assert parse_topic_binding_key("a.*").pick_more_specific_key(ANY_KEY) == parse_topic_binding_key("a.*")
-    assert build_literal_routing_key("#") == Key("#", pattern=False)
+    assert Key("#") == Key("#", pattern=False)
 
 
 def test_routing_follows_the_exchange_type() -> None:
@@ -170,7 +165,7 @@ def test_routing_terminates_if_exchanges_form_a_cycle() -> None:
         [bound("one", "two", to="exchange"), bound("two", "one", "#", to="exchange"), bound("two", "q", "k")],
     )
     assert router.find_destination_queues("one", "k") == {"q"}
-    assert router.find_possible_destinations("one", ANY_KEY, StepBudget()) >= {("q", build_literal_routing_key("k"))}
+    assert router.find_possible_destinations("one", ANY_KEY, StepBudget()) >= {("q", Key("k"))}
 
 
 def test_possible_destinations_are_found_for_a_routing_key_pattern() -> None:
@@ -183,13 +178,9 @@ def test_possible_destinations_are_found_for_a_routing_key_pattern() -> None:
         ("q1", parse_topic_binding_key("a.#"))
     }
     assert router.find_possible_destinations("t", parse_topic_binding_key("b.#"), StepBudget()) == frozenset()
-    assert router.find_possible_destinations("d", parse_topic_binding_key("a.*"), StepBudget()) == {
-        ("q2", build_literal_routing_key("a.b"))
-    }
+    assert router.find_possible_destinations("d", parse_topic_binding_key("a.*"), StepBudget()) == {("q2", Key("a.b"))}
     assert router.find_possible_destinations("f", ANY_KEY, StepBudget()) == {("q2", ANY_KEY)}
-    assert router.find_possible_destinations("", build_literal_routing_key("a.b"), StepBudget()) == {
-        ("a.b", build_literal_routing_key("a.b"))
-    }
+    assert router.find_possible_destinations("", Key("a.b"), StepBudget()) == {("a.b", Key("a.b"))}
     assert router.find_possible_destinations("", parse_topic_binding_key("a.*"), StepBudget()) == frozenset()
 
 

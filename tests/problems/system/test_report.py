@@ -14,7 +14,7 @@ from dashboard.core.cells import Cell
 from dashboard.install.checks.system_check import check_system_status
 from dashboard.problems.system.backups import list_backup_health
 from dashboard.problems.system.report import describe_backup, describe_task
-from dashboard.problems.system.status import read_system_status
+from dashboard.problems.system.status import SystemStatus
 from tests.alerts.receivers import status
 from tests.problems.system.support import Installation, list_titles
 from tests.releases.sample.encrypted import write_stored_messages
@@ -63,7 +63,7 @@ def test_losing_every_channel_is_critical_without_a_heartbeat(warren: Installati
 
 @pytest.mark.django_db
 def test_task_that_never_ran_says_why() -> None:
-    texts = {task.name: describe_task(task).text for task in read_system_status(now_ms()).tasks}
+    texts = {task.name: describe_task(task).text for task in SystemStatus(now_ms()).tasks}
     assert texts[schedule.DELIVER.label] == "Runs when needed"
     assert texts[schedule.SELF_CHECK.label] == "Scheduled"
 

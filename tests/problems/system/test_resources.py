@@ -19,7 +19,7 @@ from brokers.tasks import track
 from brokers.topology.definition_backups import run_nightly_backup, save_backup
 from dashboard.accounts import tokens
 from dashboard.accounts.models import ApiToken
-from dashboard.problems.system.status import read_system_status
+from dashboard.problems.system.status import SystemStatus
 from tests.problems.system.support import Installation, list_payloads, list_received, list_titles
 from tests.support.builders import append_snapshot, make_broker, make_user
 from tests.support.simulated.misbehaving import misbehaving_server, respond_with
@@ -102,7 +102,7 @@ def test_unreachable_broker_is_no_backup_problem(warren: Installation) -> None:
         PollState.objects.update(failures=9)
         assert warren.run(2, partial(run_nightly_backup, broker.pk), minutes=30)
     assert not list_titles()
-    assert "503" in read_system_status(now_ms()).backups[1].error
+    assert "503" in SystemStatus(now_ms()).backups[1].error
 
 
 @pytest.mark.parametrize("tags", ["monitoring", "monitoring,policymaker"])
@@ -117,7 +117,7 @@ def test_missing_permission_is_a_problem_only_if_backups_worked(warren: Installa
     row = make_broker(management_url=broker.management, username=name)
     warren.run(2, partial(run_nightly_backup, row.pk), minutes=30)
     assert not list_titles()
-    assert "administrator" in read_system_status(now_ms()).backups[1].error
+    assert "administrator" in SystemStatus(now_ms()).backups[1].error
     save_backup(row, {})
     warren.run(2, partial(run_nightly_backup, row.pk), minutes=1440)
     assert list_titles() == ["Nightly definitions backup failed"]

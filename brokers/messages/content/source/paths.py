@@ -12,7 +12,7 @@ from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.libraries.catalog import is_delay_queue as is_library_delay_queue
 from brokers.rabbitmq.management.structs import Binding
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
-from brokers.rabbitmq.routing.keys import BudgetSpentError, StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import BudgetSpentError, Key, StepBudget
 from brokers.topology.reading import Topology
 
 _CACHED = 1024
@@ -148,7 +148,7 @@ class MessagePaths:
         exchange, key = (part.decode(errors="replace") for part in address)
         router = self.topology.router
         try:
-            found = router.find_possible_destinations(exchange, build_literal_routing_key(key), StepBudget())
+            found = router.find_possible_destinations(exchange, Key(key), StepBudget())
         except BudgetSpentError:
             return router.queues
         return frozenset(name for name, _ in found)

@@ -3,7 +3,7 @@
 from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter, DeadLetterSettings
 from brokers.rabbitmq.libraries import find_retry_queues
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
-from brokers.rabbitmq.routing.keys import StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import Key, StepBudget
 from brokers.topology.reading import Topology
 
 
@@ -51,6 +51,6 @@ class FailureRoutes:
         """Return whether a shared wait queue accepts the target's name as a key, for the default exchange."""
         if queue.exchange or queue.key is not None:
             return False
-        key = build_literal_routing_key(target)
+        key = Key(target)
         exchanges = {binding.source for binding in self._topology.bindings if binding.destination == queue.name}
         return any(name == queue.name for each in exchanges for name, _ in self._router.find_destinations((each, key)))
