@@ -9,11 +9,12 @@ from typing import Any, Final
 from brokers.access import history
 from brokers.access.definitions import build_admin_tag_required_error
 from brokers.access.models import AccessSeen
-from brokers.access.state import fetch_records, get_management_api
+from brokers.access.state import fetch_records
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.jobs.periodic.parts import run_part
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorizedError
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 _EVERY_MS: Final = 60_000
@@ -50,7 +51,7 @@ def _check_access(broker: Broker) -> None:
 
 def _require_administrator(broker: Broker) -> None:
     """Raise ForbiddenError without the administrator tag. This avoids denied requests, which RabbitMQ would log."""
-    user = get_management_api(broker).whoami()
+    user = get_api_as_management_user(broker).whoami()
     if "administrator" not in user.tag_set:
         raise build_admin_tag_required_error(broker, user.name)
 

@@ -9,7 +9,7 @@ from typing import Final
 from brokers.access.auth_backends import list_external_auth_backends
 from brokers.access.earlier_permissions import Place, load_earlier_permissions
 from brokers.access.live import LiveAccess, LiveClient
-from brokers.access.state import fetch_permission_rows, get_management_api
+from brokers.access.state import fetch_permission_rows
 from brokers.access.usage.interpreter import INTERNAL_USERS
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.channels import ConnectionInfo
@@ -19,6 +19,7 @@ from brokers.rabbitmq.permissions.expression import EVERY_NAME
 from brokers.rabbitmq.permissions.findings import has_full_permissions
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.rabbitmq.permissions.question import Question
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker, BrokerObject
 
 _MQTT_QUEUE: Final = "mqtt-subscription-"
@@ -34,7 +35,7 @@ def fetch_live_access(broker: Broker, access: AccessIndex) -> LiveAccess:
     consumed: dict[str, set[str]] = defaultdict(set)
     error, publishers = "", frozenset[tuple[str, str, str]]()
     try:
-        api = get_management_api(broker)
+        api = get_api_as_management_user(broker)
         # A client that doesn't confirm a close stays listed for a while, but can do nothing.
         connections = [
             one

@@ -22,7 +22,7 @@ from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import BrokerResponse, Client
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, PermissionRow, TopicRow, build_access_index
-from brokers.registry.connections import get_management_user_client
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 _TAG = "administrator"
@@ -49,7 +49,7 @@ class AccessState:
 
 def fetch_access_state(broker: Broker) -> AccessState:
     """Fetch the records, queues and exchanges. Requires the administrator tag. Raises BrokerError."""
-    api = get_management_api(broker)
+    api = get_api_as_management_user(broker)
     overview = api.fetch_overview()
     definitions = _fetch_resource(api, ["definitions"], _DefinitionsWithLimits)
     if not definitions.users:
@@ -67,7 +67,7 @@ def fetch_access_state(broker: Broker) -> AccessState:
 
 def fetch_records(broker: Broker) -> Records:
     """Fetch users, vhosts, permissions and limits. Requires the administrator tag. Raises BrokerError."""
-    api = get_management_api(broker)
+    api = get_api_as_management_user(broker)
     return _fetch_vhosts_and_build_records(
         api,
         _fetch_resource(api, ["users"], tuple[UserWithLimits, ...]),
@@ -119,18 +119,12 @@ def fetch_record(client: Client, key: Key) -> Value | None:
 
 def fetch_password_hashes(broker: Broker, names: Collection[str]) -> dict[str, str | None]:
     """Fetch the hashes of those users that exist, to notice a new password. Never store them. Raises BrokerError."""
-    api = get_management_api(broker)
+    api = get_api_as_management_user(broker)
     if len(names) > 1:
         users = _fetch_resource(api, ["users"], tuple[dict[str, Any], ...])
     else:
         users = _fetch_resource_as_tuple(api, ["users", *names], dict[str, Any]) if names else ()
     return {user["name"]: user.get("password_hash") for user in users if user.get("name") in names}
-
-
-def get_management_api(broker: Broker) -> Management:
-    """Return the management API, signed in as the management user. Raises BrokerError."""
-    client = get_management_user_client(broker)
-    return Management(client.endpoint, client=client)
 
 
 def _fetch_vhosts_and_build_records(

@@ -55,6 +55,14 @@ class BrokerClients:
     # The previous Prometheus responses, for incremental parsing.
     bodies: ParsersByUrl = field(default_factory=ParsersByUrl)
 
+    @property
+    def api(self) -> Management:
+        return Management(self.endpoint, client=self.management)
+
+    @property
+    def patient_api(self) -> Management:
+        return Management(self.endpoint, client=self.patient)
+
     def close(self) -> None:
         for client in (self.management, self.patient, self.prometheus, self.patient_prometheus, self.acting):
             client.close()
@@ -104,6 +112,12 @@ def get_management_user_client(broker: Broker) -> Client:
     return get_http_clients_or_raise(broker).acting
 
 
+def get_api_as_management_user(broker: Broker) -> Management:
+    """Return a management API client that signs in as the management user. Raises BrokerError."""
+    client = get_management_user_client(broker)
+    return Management(client.endpoint, client=client)
+
+
 def get_amqp_address(broker: Broker, vhost: str, node: str | None = None) -> Address:
     """Return the address and credentials for an AMQP connection to a broker, preferably to `node`.
 
@@ -120,7 +134,7 @@ def get_recent_overview(broker: Broker) -> Overview:
     RabbitMQ adds up all queues for each such request, so it is cached for less time than a node needs to restart.
     """
     clients = get_http_clients_or_raise(broker)
-    fetch = Management(clients.endpoint, client=clients.patient).fetch_overview
+    fetch = clients.patient_api.fetch_overview
     return _overviews.get(broker, fetch, clients.instead).value
 
 

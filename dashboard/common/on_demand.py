@@ -79,7 +79,7 @@ class OnDemandReader[R: FetchResult]:
     def _fetch_or_return_error(self, broker: Broker) -> R:
         try:
             pools = get_http_clients(broker)
-            return self._read(Management(pools.endpoint, client=pools.patient), broker)
+            return self._read(pools.patient_api, broker)
         except BrokerError as error:
             return self._reading_type(at_ms=clock.now_ms(), problem=error.detail, remedy=error.remedy)
         except DecryptionError as error:

@@ -2,7 +2,6 @@
 
 from brokers.rabbitmq.connections.close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.connections import get_http_clients, get_management_user_client
@@ -50,8 +49,7 @@ def close_client_connection(actor: Actor, broker: Broker, vhost: str, name: str,
             if not name:
                 raise ActionRefusedError(_ENDED)
             # Use the monitoring user, because the management user might not be able to see connections.
-            watching = get_http_clients(broker)
-            connection = Management(watching.endpoint, client=watching.management).fetch_connection(name)
+            connection = get_http_clients(broker).api.fetch_connection(name)
             if connection.vhost != vhost:
                 raise ActionRefusedError(f"This connection is not in vhost {vhost}.")
             close_connection(get_management_user_client(broker), name, f"Closed in Warren by {actor.who}")

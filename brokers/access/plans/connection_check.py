@@ -14,11 +14,11 @@ from brokers.access.plans.connections import (
     list_revoking_steps,
 )
 from brokers.access.plans.steps import PlannedChange
-from brokers.access.state import get_management_api
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 # How long clients get to confirm a close.
@@ -90,7 +90,7 @@ def check_connections(
         return None
     result = CloseResult()
     try:
-        api = get_management_api(broker)
+        api = get_api_as_management_user(broker)
         listed_at = clock.monotonic() + _LISTED_WITHIN_S
         affected = fetch_affected_connections(broker, steps, exact=True)
         chosen = [one for one in affected if one.is_revoked or (closes_all and not one.is_closed_by_broker)]
@@ -119,7 +119,7 @@ def fetch_connections_left_open(plan: Plan) -> list[AffectedConnection]:
     undone = PlanStep.objects.filter(plan__undo_of=plan, outcome=StepOutcome.DONE)
     restored = set(undone.values_list("user", "vhost"))
     revoked = [one for one in check.still_open if (one.user, one.vhost) not in restored]
-    return _fetch_still_open(get_management_api(plan.broker), revoked)
+    return _fetch_still_open(get_api_as_management_user(plan.broker), revoked)
 
 
 def wait_until_closed(api: Management, connections: Sequence[AffectedConnection]) -> list[AffectedConnection]:

@@ -12,12 +12,12 @@ from brokers.access.plans.effects import AccessEffect, Objects, compute_access_c
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.plans.steps import PlannedChange, may_narrow
 from brokers.access.records import RecordKind
-from brokers.access.state import get_management_api
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management.channels import ConnectionInfo
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, build_access_index
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 _NAMED: Final = 5
@@ -69,7 +69,7 @@ def fetch_affected_connections(
     """
     if not (steps := list_revoking_steps(steps)):
         return []
-    api = get_management_api(broker)
+    api = get_api_as_management_user(broker)
     users = {step.key.user for step in steps if step.key.user and not step.follows}
     connections = fetch_connections(api, users, exact=exact)
     connected = {(one.user, one.vhost) for one in connections}

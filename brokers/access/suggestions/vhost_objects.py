@@ -8,13 +8,14 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.access.state import decode_response, get_management_api
+from brokers.access.state import decode_response
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Overview
 from brokers.rabbitmq.own_queues import is_replay_exchange, is_tap_object
 from brokers.rabbitmq.permissions.decision import list_passive_declare_permissions
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.rabbitmq.versions import parse_major_minor_version
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.temporary_queues import classify_stored_queues, is_temporary_queue
@@ -141,7 +142,7 @@ class _ListedObject(msgspec.Struct, frozen=True):
 
 def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, VhostObjects]:
     """Fetch the objects of one vhost, or of all if `vhost` is empty, keyed by vhost. Raises BrokerError."""
-    api = get_management_api(broker)
+    api = get_api_as_management_user(broker)
     queues = _fetch_objects_by_vhost(api, "queues", vhost, _QUEUE_COLUMNS)
     exchanges = _fetch_objects_by_vhost(api, "exchanges", vhost, _EXCHANGE_COLUMNS)
     sources: dict[str, dict[Resource, set[str]]] = defaultdict(lambda: defaultdict(set))

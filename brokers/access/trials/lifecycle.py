@@ -11,8 +11,8 @@ from brokers.access.models import MAY_REDUCE_ACCESS, OUTDATED, AccessSeen, Plan,
 from brokers.access.plans.plan_runner import PlanError, require_up_to_date_plan
 from brokers.access.plans.plan_storage import create_access_plan, load_plan_edits
 from brokers.access.records import is_same_value
-from brokers.access.state import get_management_api
 from brokers.core import clock
+from brokers.registry.connections import get_api_as_management_user
 
 
 def select_running_trials() -> QuerySet[Trial]:
@@ -30,7 +30,7 @@ def start_trial(plan: Plan, member: str) -> Trial:
     if not can_run_as_trial(plan):
         raise PlanError("Only an unapplied plan that changes or removes permissions can run as a trial.")
     require_up_to_date_plan(plan)
-    overview = get_management_api(plan.broker).fetch_overview()
+    overview = get_api_as_management_user(plan.broker).fetch_overview()
     versions = {"rabbitmq": overview.rabbitmq_version or "", "erlang": overview.erlang_version or ""}
     with transaction.atomic():
         _lock_unchanged_plan(plan)

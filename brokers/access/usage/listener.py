@@ -6,7 +6,6 @@ from contextlib import suppress
 
 from django.db import DatabaseError, InterfaceError, connections
 
-from brokers.access.state import get_management_api
 from brokers.access.usage import coverage, event_queue
 from brokers.access.usage.due_check import LEASE_MS, RETRY_MS, find_listeners_to_start
 from brokers.access.usage.interpreter import LISTENER_NAME
@@ -18,7 +17,7 @@ from brokers.core import clock, leases
 from brokers.core.leases import Lease
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
-from brokers.registry.connections import get_amqp_address
+from brokers.registry.connections import get_amqp_address, get_api_as_management_user
 from brokers.registry.models import Broker, BrokerObject
 
 logger = logging.getLogger(__name__)
@@ -95,7 +94,7 @@ def declare_listener_queue(broker: Broker, vhost: str, queue: str) -> None:
 
 
 def _connect(broker: Broker, vhost: str) -> Connection:
-    event_queue.check_event_exchange_plugin(get_management_api(broker), vhost)
+    event_queue.check_event_exchange_plugin(get_api_as_management_user(broker), vhost)
     return connect(get_amqp_address(broker, vhost), LISTENER_NAME)
 
 

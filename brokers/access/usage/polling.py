@@ -17,7 +17,6 @@ from brokers.polling.definitions.object_details import find_temporary_queues
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
-from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Consumer
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
@@ -56,8 +55,7 @@ def record_user_activity_after_poll(broker: Broker, definitions: BrokerDefinitio
 def _record_connections_and_consumers(
     broker: Broker, state: UsageState, definitions: BrokerDefinitions, now: int
 ) -> None:
-    clients = get_http_clients_or_raise(broker)
-    connections = Management(clients.endpoint, client=clients.patient).list_connection_summaries()
+    connections = get_http_clients_or_raise(broker).patient_api.list_connection_summaries()
     connections = [connection for connection in connections if _counts_as_usage(broker, connection)]
     batch = ActivityBatch()
     batch.is_temporary.update((name, True) for name in find_temporary_queues(definitions))

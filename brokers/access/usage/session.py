@@ -6,7 +6,6 @@ from typing import Final
 
 from django.db import close_old_connections
 
-from brokers.access.state import get_management_api
 from brokers.access.usage import coverage, event_queue, queue_limits, store
 from brokers.access.usage.authors import save_authors
 from brokers.access.usage.channels import LINGER_MS, ChannelTracker
@@ -21,6 +20,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, ResponseError, quote_name
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
@@ -79,7 +79,7 @@ class ListenerSession:
 
     def _subscribe(self) -> None:
         try:
-            get_management_api(self._broker).fetch_queue(self._state.vhost, self._state.queue)
+            get_api_as_management_user(self._broker).fetch_queue(self._state.vhost, self._state.queue)
         except NotFoundError:
             self._record_interruption("The listener was stopped, and its queue expired.")
         # The queue would have expired by now, so its existence proves nothing. A restored backup causes this.
@@ -190,20 +190,21 @@ class ListenerSession:
         heard_ms = max(self._event_ms, self._started_ms)
         if now - heard_ms > _SILENT_MS and self._caused_ms > heard_ms:
             raise event_queue.build_plugin_error(
-                get_management_api(self._broker), "The broker is not publishing events."
+                get_api_as_management_user(self._broker), "The broker is not publishing events."
             )
         if now - max(heard_ms, self._caused_ms) > _QUIET_MS:
             self._caused_ms = now
             event_queue.trigger_test_event(self._connection)
         if now - self._checked_ms > _RECHECK_MS:
             self._checked_ms = now
-            event_queue.check_event_exchange_plugin(get_management_api(self._broker), state.vhost)
+            event_queue.check_event_exchange_plugin(get_api_as_management_user(self._broker), state.vhost)
             self._bind_log_exchange()
         return True
 
     def _bind_log_exchange(self) -> None:
         """Use a separate channel, because a failed binding would close the channel that consumes events."""
-        if not event_queue.has_exchange(get_management_api(self._broker), self._state.vhost, event_queue.LOG_EXCHANGE):
+        api = get_api_as_management_user(self._broker)
+        if not event_queue.has_exchange(api, self._state.vhost, event_queue.LOG_EXCHANGE):
             self._log_error = (
                 f"The exchange {event_queue.LOG_EXCHANGE} was not found in vhost {quote_name(self._state.vhost)}."
             )

@@ -29,8 +29,7 @@ def is_large(snapshot: LatestSnapshot) -> bool:
 
 
 def get_api(broker: Broker) -> Management:
-    pools = get_http_clients(broker)
-    return Management(pools.endpoint, client=pools.patient)
+    return get_http_clients(broker).patient_api
 
 
 @contextlib.contextmanager

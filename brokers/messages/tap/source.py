@@ -5,14 +5,12 @@ import secrets
 from brokers.messages.errors import TapError
 from brokers.messages.reading.protocols.choice import ProtocolChoice
 from brokers.messages.reading.protocols.traffic import fetch_has_amqp10_sign_ins, has_had_amqp10
-from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.tap.firehose import LONGEST_EXCHANGE_NAME, TapTarget
 from brokers.rabbitmq.amqp10.switching import Protocol
-from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Exchange, Queue
 from brokers.rabbitmq.own_queues import TAP_PREFIX, is_own_queue
 from brokers.rabbitmq.policies.vhost import VhostPolicies
-from brokers.registry.connections import get_http_clients_or_raise
+from brokers.registry.connections import get_api_as_management_user, get_http_clients_or_raise
 from brokers.registry.models import Broker
 
 
@@ -26,8 +24,7 @@ class TapSource:
         self.target = target
         self.tap_name = TAP_PREFIX + secrets.token_hex(8)
         self._broker = broker
-        clients = get_http_clients_or_raise(broker)
-        self._monitoring = Management(clients.endpoint, client=clients.patient)
+        self._monitoring = get_http_clients_or_raise(broker).patient_api
         self._api = self._monitoring
         if not self._monitoring.can_access_vhost(target.vhost):
             self._api = get_api_as_management_user(broker)

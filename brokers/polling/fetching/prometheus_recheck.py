@@ -11,7 +11,6 @@ from brokers.polling.fetching.capability_cache import CachedCapabilities
 from brokers.polling.responses.types import NodeReport, Scrape
 from brokers.polling.snapshot.events import UPTIME_AGE_MS, PolledBroker
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.prometheus.verification import PrometheusVerifier, Verdict
 from brokers.registry.connections import BrokerClients
 
@@ -38,9 +37,7 @@ def has_start_time_changed(before: PolledBroker, nodes: Iterable[NodeReport], at
 
 def are_metrics_from_other_cluster(clients: BrokerClients, cached: CachedCapabilities, scrape: Scrape) -> bool:
     """Verify the endpoints that responded in this poll. If a request fails, the last verification stands."""
-    verifier = PrometheusVerifier(
-        Management(clients.endpoint, client=clients.management), clients.prometheus, cached.home
-    )
+    verifier = PrometheusVerifier(clients.api, clients.prometheus, cached.home)
     urls = {node: cached.prometheus[node] for node in scrape.exposed or ()}
     try:
         return verifier.verify_cluster(cached.cluster_id, urls) is Verdict.OTHER_CLUSTER

@@ -9,9 +9,10 @@ from brokers.access.plans.connections import fetch_connections
 from brokers.access.plans.edits import EditError, parse_edits
 from brokers.access.plans.plan_storage import create_access_plan
 from brokers.access.plans.warnings import UNLISTED_CONNECTED, PlanWarning
-from brokers.access.state import fetch_passwordless_users, fetch_records, get_management_api
+from brokers.access.state import fetch_passwordless_users, fetch_records
 from brokers.core.severity import Severity
 from brokers.rabbitmq.permissions.findings import format_name_list
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 from dashboard.access.actions.plans import convert_broker_and_plan_errors
 from dashboard.accounts.audit import Actor
@@ -67,19 +68,19 @@ def plan_file(actor: Actor, broker: Broker, file: AccessFile, *, prune: bool) ->
 
 
 def _fetch_access(broker: Broker) -> AccessFile:
-    return AccessFile(fetch_records(broker), fetch_passwordless_users(get_management_api(broker)))
+    return AccessFile(fetch_records(broker), fetch_passwordless_users(get_api_as_management_user(broker)))
 
 
 def _compare_with_broker(broker: Broker, file: AccessFile, *, prune: bool) -> AccessDifference:
     # With token authentication, only the broker knows the user's name.
-    own_users = {get_management_api(broker).whoami().name, broker.username, broker.prometheus_username}
+    own_users = {get_api_as_management_user(broker).whoami().name, broker.username, broker.prometheus_username}
     return compare_access(file, _fetch_access(broker), own_users - {""}, prune=prune)
 
 
 def _fetch_connected_users(broker: Broker, users: set[str]) -> list[str]:
     if not users:
         return []
-    connections = fetch_connections(get_management_api(broker), users, exact=True)
+    connections = fetch_connections(get_api_as_management_user(broker), users, exact=True)
     return sorted(users & {connection.user for connection in connections})
 
 

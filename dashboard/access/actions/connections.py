@@ -13,12 +13,12 @@ from brokers.access.plans.connection_check import (
     wait_until_closed,
 )
 from brokers.access.plans.connections import AffectedConnection
-from brokers.access.state import get_management_api
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.findings import format_name_list
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 from dashboard.access.queries.permission_cache import get_cached_permission_index
 from dashboard.accounts.audit import ActionRefusedError, Actor
@@ -107,7 +107,7 @@ def close_remaining_connections(
         allowance = require_confirmation(actor, preview, consent)
         result = close_within_allowance(actor, broker, allowance, cause, connections)
         closing = [one for one in connections if one.name in result.closed]
-        ended = result.closed - {one.name for one in wait_until_closed(get_management_api(broker), closing)}
+        ended = result.closed - {one.name for one in wait_until_closed(get_api_as_management_user(broker), closing)}
     still_open = tuple(one for one in connections if one.name not in ended)
     return ConnectionCheck(clock.now_ms(), len(ended), still_open, " ".join(result.errors))
 

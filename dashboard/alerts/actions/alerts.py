@@ -15,7 +15,6 @@ from brokers.problems.acknowledgments import Acknowledgment, store_acknowledgmen
 from brokers.problems.broker_problems import load_broker_problems
 from brokers.problems.sources import ProblemSelection
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
@@ -164,8 +163,7 @@ def _vhost_exists_on_broker(broker: Broker, vhost: str) -> bool:
     if broker.paused:
         return False
     try:
-        clients = get_http_clients(broker)
-        vhosts = Management(clients.endpoint, client=clients.management).list_vhosts()
+        vhosts = get_http_clients(broker).api.list_vhosts()
         return any(record.name == vhost for record in vhosts)
     except BrokerError, DecryptionError:
         return False

@@ -14,7 +14,6 @@ from brokers.messages.models import QueueHold, UnlimitedQueue
 from brokers.messages.reading.delivery_limit.interrupted_reads import describe_stranded_messages
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.own_queues import (
     REPLAY_EXCHANGE_PREFIX,
@@ -120,9 +119,9 @@ def _list_private_keys(broker: Broker) -> Iterator[OwnObject]:
 def _fetch_from_broker(broker: Broker, describer: _Describer) -> Iterator[OwnObject]:
     clients = get_http_clients(broker)
     # The short timeout comes first, so that a broker that is gone can be removed without a long wait.
-    policies = Management(clients.endpoint, client=clients.management).list_policies()
+    policies = clients.api.list_policies()
     yield from describer.describe_policies("policy", policies)
-    management = Management(clients.endpoint, client=clients.patient)
+    management = clients.patient_api
     yield from describer.describe_policies("operator_policy", management.list_operator_policies())
     for exchange in management.list_exchange_names():
         yield from describer.describe(exchange.vhost, "exchange", exchange.name)

@@ -204,8 +204,7 @@ class WriteHandler:
         return answer
 
     def _fetch_connection_vhost(self, name: str) -> str:
-        clients = get_http_clients_or_raise(self.broker)
-        return Management(clients.endpoint, client=clients.management).fetch_connection(name).vhost or ""
+        return get_http_clients_or_raise(self.broker).api.fetch_connection(name).vhost or ""
 
     def _fetch_vhost_names(self) -> set[str]:
         client = get_http_clients_or_raise(self.broker).acting

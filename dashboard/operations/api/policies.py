@@ -7,7 +7,6 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients_or_raise
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
@@ -51,8 +50,7 @@ def list_policies(request: HttpRequest, broker_id: int, query: Query[PoliciesQue
     broker = get_broker_or_404(permissions, broker_id)
     require_vhost_access(permissions, broker, query.vhost)
     try:
-        clients = get_http_clients_or_raise(broker)
-        api = Management(clients.endpoint, client=clients.patient)
+        api = get_http_clients_or_raise(broker).patient_api
         by_kind = {False: api.list_policies(query.vhost), True: api.list_operator_policies(query.vhost)}
     except BrokerError as error:
         message = explain_broker_error(permissions, broker, error)

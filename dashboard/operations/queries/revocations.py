@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterable, Sequence
 from brokers.access.plans.connections import AffectedConnection, fetch_affected_connections, group_connections
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import Key, RecordKind, Records, build_records, diff_records
-from brokers.access.state import fetch_permission_rows, fetch_record, get_management_api
+from brokers.access.state import fetch_permission_rows, fetch_record
 from brokers.core.text.wording import format_truncated_list
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.permissions.findings import PERMISSIONS, format_name_list
-from brokers.registry.connections import get_management_user_client
+from brokers.registry.connections import get_api_as_management_user, get_management_user_client
 from brokers.registry.models import Broker
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.losses import find_queues_lost_by_disconnect
@@ -26,7 +26,7 @@ def list_permission_keys(steps: Iterable[Step]) -> list[Key]:
 
 def fetch_permissions(broker: Broker, keys: Collection[Key]) -> Records:
     if len(keys) > 1:
-        records = build_records((), (), fetch_permission_rows(get_management_api(broker)), (), ())
+        records = build_records((), (), fetch_permission_rows(get_api_as_management_user(broker)), (), ())
         return {key: records[key] for key in keys if key in records}
     return {key: value for key in keys if (value := fetch_record(get_management_user_client(broker), key))}
 

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.policies.policy import ARGUMENT, DEFAULT, Setting, find_matching_policy, get_effective_settings
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
@@ -45,8 +44,7 @@ def preview_new_queue(
     kind = str(arguments["x-queue-type"])
     own = {key: value for key, value in arguments.items() if key != "x-queue-type"}
     try:
-        pools = get_http_clients(broker)
-        api = Management(pools.endpoint, client=pools.management)
+        api = get_http_clients(broker).api
         applying = [
             find_matching_policy(some, vhost, name, kind, version=version)
             for some in (api.list_policies(vhost), api.list_operator_policies(vhost))

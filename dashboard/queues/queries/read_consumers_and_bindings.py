@@ -164,7 +164,7 @@ def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails
     began = clock.monotonic()
     try:
         pool = clients_of(broker)
-        management = Management(pool.endpoint, client=pool.management)
+        management = pool.api
         queue = management.fetch_queue(visible.vhost, visible.name)
     except NoVhostPermissionsError as error:
         return FetchedQueueDetails(problem=error.detail, remedy=error.remedy, closed=True)

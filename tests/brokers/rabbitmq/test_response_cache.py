@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.access.state import get_management_api
+from brokers.registry.connections import get_api_as_management_user
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.waiting import wait_until
@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 @pytest.mark.parametrize("release", ["3.10", "4.3"])
 def test_lists_are_current_while_rabbitmq_caches_them(release, tmp_path):
     with run_own_broker(release, tmp_path, config="management.db_cache_multiplier = 1000000") as broker:
-        api = get_management_api(register_test_broker(broker))
+        api = get_api_as_management_user(register_test_broker(broker))
         # RabbitMQ doesn't cache a list that took less than a millisecond.
         for number in range(100):
             broker.api("PUT", f"queues/%2F/orders-{number}", {"durable": True})

@@ -13,10 +13,10 @@ from brokers.messages.followed import give_way
 from brokers.messages.jobs.peek.job import start_scan
 from brokers.messages.ledger.spec import Target
 from brokers.messages.reading.peek.peeking import peek_queue
-from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.reading.read_decision import plan_peek
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.registry.connections import get_api_as_management_user
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.accounts.models import Role
 from dashboard.common.confirmations.contract import NO_CONSENT

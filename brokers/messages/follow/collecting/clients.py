@@ -10,11 +10,12 @@ from typing import Any, Final
 from brokers.core import clock
 from brokers.messages.followed.collected import get_collected_queues
 from brokers.messages.followed.models import AutoScanSchedule, CollectedQueue
-from brokers.messages.reading.queues.facts import fetch_management_user_tags, get_api_as_management_user
+from brokers.messages.reading.queues.facts import fetch_management_user_tags
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.errors import ResponseError, ServerSideError
 from brokers.rabbitmq.management.client import NO_SUCH_ADDRESS, Management
 from brokers.rabbitmq.management.links import Link, ShovelInfo, build_shovel_links
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)

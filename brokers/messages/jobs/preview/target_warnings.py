@@ -6,7 +6,6 @@ from collections import Counter
 from brokers.messages.content.source.paths import MessagePaths
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.reading.queues.counts import fetch_queue_counts
-from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.reading.queues.free_space import (
     describe_overflow,
     get_limits_that_drop_messages,
@@ -15,7 +14,7 @@ from brokers.messages.reading.queues.free_space import (
 from brokers.messages.sending.preparing.dry_run_report import DryRun
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.registry.connections import get_amqp_address
+from brokers.registry.connections import get_amqp_address, get_api_as_management_user
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
 

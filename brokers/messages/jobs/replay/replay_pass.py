@@ -15,7 +15,6 @@ from brokers.messages.ledger.redeliveries import RedeliveryTracker
 from brokers.messages.ledger.spec import Spec
 from brokers.messages.ledger.state import edit_state
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.sending.batch import MessageSource, Preparer, ReplayMessage, SpaceLimit
 from brokers.messages.sending.loop.batch_publisher import BatchPublisher
 from brokers.messages.sending.loop.intake import MessageIntake, ReplayLimits
@@ -38,6 +37,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp10.publishing import Publisher
 from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, UnreachableError
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
 

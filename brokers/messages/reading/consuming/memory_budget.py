@@ -218,7 +218,7 @@ def fetch_nodes(broker: Broker) -> list[Node]:
     """Return the broker's nodes, as whichever of Warren's users may see them. Raises BrokerError."""
     clients = get_http_clients(broker)
     try:
-        return Management(clients.endpoint, client=clients.management).list_nodes()
+        return clients.api.list_nodes()
     except ForbiddenError, UnauthorizedError:
         if clients.acting is clients.patient:
             raise

@@ -15,7 +15,6 @@ from brokers.messages.reading.queues.facts import (
     can_set_operator_policies,
     fetch_queue_record,
     fetch_reported_queue_info,
-    get_api_as_management_user,
 )
 from brokers.messages.signals import limit_policy_kept
 from brokers.rabbitmq.amqp.connection import connect
@@ -24,7 +23,7 @@ from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.statistics_lag import STATS_LAG_S
 from brokers.rabbitmq.policies.copies import build_limit_policy_name
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, RAISED_LIMIT
-from brokers.registry.connections import get_amqp_address, get_http_clients
+from brokers.registry.connections import get_amqp_address, get_api_as_management_user, get_http_clients
 from brokers.registry.models import Broker
 
 # Longer than RabbitMQ's default timeouts for heartbeats, nodes and disconnected consumers.

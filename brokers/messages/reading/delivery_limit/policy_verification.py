@@ -8,13 +8,12 @@ from typing import Final
 import msgspec
 
 from brokers.core import clock
-from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.management.urls import quote_path_segment
 from brokers.rabbitmq.policies.derived import is_delivery_limit_disabled
-from brokers.registry.connections import get_management_user_client
+from brokers.registry.connections import get_api_as_management_user, get_management_user_client
 from brokers.registry.models import Broker
 
 # Behind a load balancer, the node that responds may not have the policy yet.

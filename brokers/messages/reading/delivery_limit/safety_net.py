@@ -26,7 +26,7 @@ from brokers.messages.reading.delivery_limit.policy_verification import (
     verify_policy,
 )
 from brokers.messages.reading.delivery_limit.safety_queue import delete_safety_queue
-from brokers.messages.reading.queues.facts import QueueInfo, get_api_as_management_user
+from brokers.messages.reading.queues.facts import QueueInfo
 from brokers.messages.reading.queues.planning import CrashProtection
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
@@ -42,7 +42,7 @@ from brokers.rabbitmq.policies.derived import (
 )
 from brokers.rabbitmq.policies.policy import find_matching_policy, get_effective_value
 from brokers.rabbitmq.policies.vhost import VhostPolicies
-from brokers.registry.connections import get_amqp_address
+from brokers.registry.connections import get_amqp_address, get_api_as_management_user
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)

@@ -16,12 +16,11 @@ from brokers.messages.reading.protocols.choice import (
     retry_after_conversion_error,
 )
 from brokers.messages.reading.queues.counts import wait_for_requeue
-from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import ChannelClosedError, build_reply_timeout_error
 from brokers.rabbitmq.errors import ErrorKind, ResponseError
-from brokers.registry.connections import get_amqp_address
+from brokers.registry.connections import get_amqp_address, get_api_as_management_user
 from brokers.registry.models import Broker
 
 _PRECONDITION_FAILED: Final = 406

@@ -33,7 +33,12 @@ from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.rabbitmq.versions import parse_major_minor_version
-from brokers.registry.connections import get_http_clients, get_management_user_client, get_recent_overview
+from brokers.registry.connections import (
+    get_api_as_management_user,
+    get_http_clients,
+    get_management_user_client,
+    get_recent_overview,
+)
 from brokers.registry.details import NodeDetail, QueueDetail, decode_queue_detail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.topology.reading import fetch_topology
@@ -176,12 +181,6 @@ def fetch_queue_record(broker: Broker, vhost: str, queue: str) -> Queue:
 def get_queue_amqp_address(broker: Broker, vhost: str, info: QueueInfo) -> Address:
     """Return the AMQP address for reading a queue, based on the details in `info`. Raises BrokerError."""
     return find_amqp_address(get_http_clients(broker).endpoint, lambda: info.overview, vhost, info.node)
-
-
-def get_api_as_management_user(broker: Broker) -> Management:
-    """Return a management API client that signs in as the management user. Raises BrokerError."""
-    client = get_management_user_client(broker)
-    return Management(client.endpoint, client=client)
 
 
 def fetch_broker_version(broker: Broker) -> str:

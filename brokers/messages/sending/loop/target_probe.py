@@ -5,12 +5,13 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from brokers.core import clock
-from brokers.messages.reading.queues.facts import fetch_stopped_queues, get_api_as_management_user
+from brokers.messages.reading.queues.facts import fetch_stopped_queues
 from brokers.messages.sending.preparing.routes import TargetQueue, describe_full_queue
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import ChannelClosedError
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.management.structs import Queue
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 # How long a replay waits for consumers to make room in a full queue.

@@ -5,12 +5,12 @@ import logging
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.content.source.finder import SourceFinder
 from brokers.messages.ledger.spec import HOLD_NONE, Edit, PutBackSpec, ReplaySpec, Spec
-from brokers.messages.reading.queues.facts import get_api_as_management_user
 from brokers.messages.sending.preparing.outgoing import ArchivePreparer, MessagePreparer
 from brokers.messages.sending.routing.chooser import DestinationChooser
 from brokers.messages.sending.routing.consumers import TargetConsumers
 from brokers.messages.sending.routing.exchanges import TargetExchanges
 from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
-from brokers.access.state import fetch_user_permissions, get_management_api
+from brokers.access.state import fetch_user_permissions
 from brokers.access.usage.models import Observation
 from brokers.access.usage.operations import UsageOperation
 from brokers.core import clock
@@ -22,6 +22,7 @@ from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.expression import get_regex_engine
 from brokers.rabbitmq.permissions.model import AccessIndex, PermissionRow, User
 from brokers.rabbitmq.permissions.question import Question
+from brokers.registry.connections import get_api_as_management_user
 from brokers.registry.models import Broker
 from brokers.registry.stored_details import load_queue_details
 from brokers.topology.reading import Topology
@@ -114,7 +115,7 @@ class TargetConsumers:
     def _fetch_access(self, user: str) -> AccessIndex | None:
         """Return None without the administrator tag, and for a user of an external backend."""
         try:
-            row, topics = fetch_user_permissions(get_management_api(self._broker), user, self._vhost)
+            row, topics = fetch_user_permissions(get_api_as_management_user(self._broker), user, self._vhost)
         except UnreachableError:
             raise
         except BrokerError as error:

@@ -4,7 +4,6 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from brokers.access.state import get_management_api
 from brokers.cluster.restart_check import CATCH_UP_MS, RestartCheck, check_restarts
 from brokers.core import clock
 from brokers.core.text import formats
@@ -15,7 +14,7 @@ from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.cluster import HEALTH_CHECKS, AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
 from brokers.rabbitmq.management.structs import FeatureFlag, Listener, Node
-from brokers.registry.connections import get_http_clients
+from brokers.registry.connections import get_api_as_management_user, get_http_clients
 from brokers.registry.models import Broker
 from brokers.status.loss_evidence import REJOINS
 
@@ -94,13 +93,12 @@ def fetch_node_page(broker: Broker, name: str) -> NodePage | None:
 
 
 def _create_management_api_client(broker: Broker) -> Management:
-    clients = get_http_clients(broker)
-    return Management(clients.endpoint, client=clients.patient)
+    return get_http_clients(broker).patient_api
 
 
 def _fetch_flags_and_deprecated_features(broker: Broker) -> Features:
     """This uses the management user, because some RabbitMQ versions list features only for administrators."""
-    api = get_management_api(broker)
+    api = get_api_as_management_user(broker)
     try:
         flags, deprecated = api.list_feature_flags(), api.list_deprecated_features_in_use()
     except ResponseError as error:

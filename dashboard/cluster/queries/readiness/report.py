@@ -172,7 +172,7 @@ def check_upgrade_readiness(rights: Rights, broker: Broker, target_name: str = "
 
 def _fetch_inventory(broker: Broker) -> Inventory:
     clients = get_http_clients_or_raise(broker)
-    monitoring = Management(clients.endpoint, client=clients.patient)
+    monitoring = clients.patient_api
     return read_inventory(monitoring, Management(clients.acting.endpoint, client=clients.acting))
 
 

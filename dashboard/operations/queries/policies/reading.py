@@ -7,7 +7,6 @@ from functools import cached_property
 
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Exchange, Policy, Queue
 from brokers.rabbitmq.policies.change import PolicyTarget
 from brokers.rabbitmq.policies.policy import find_matching_policy
@@ -110,8 +109,7 @@ def fetch_policies(
     With `live_targets`, also query the vhost's queues and exchanges, so that a preview includes the newest ones.
     """
     try:
-        pools = get_http_clients(broker)
-        api = Management(pools.endpoint, client=pools.management)
+        api = get_http_clients(broker).api
         responses = api.list_policies(vhost or None), api.list_operator_policies(vhost or None)
         targets = _fetch_targets(broker, vhost) if live_targets and vhost else None
     except DecryptionError as error:
