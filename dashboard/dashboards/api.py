@@ -9,7 +9,7 @@ from pydantic import Field
 from brokers.alerts.files.rule_import import summarize_difference
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.core.api.errors import ProblemError
-from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.openapi import build_openapi_file_response
 from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.dashboards.actions import apply_dashboards
 from dashboard.dashboards.files import dump_all_dashboards, read_dashboards
@@ -46,9 +46,7 @@ class DashboardFileChanges(Schema):
     response={200: None},
     operation_id="export_dashboard_file",
     summary="Export dashboards",
-    openapi_extra={
-        "responses": {200: {"description": "OK", **build_openapi_media_types({"text/yaml": "A list of dashboards."})}}
-    },
+    openapi_extra=build_openapi_file_response({"text/yaml": "A list of dashboards."}),
 )
 def export_dashboard_file(request: HttpRequest, query: Query[DashboardExportQuery]) -> HttpResponse:
     """Return the shared dashboards as a YAML file, with only the series that you can see."""

@@ -13,7 +13,7 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role
 from dashboard.accounts.rights import Role
 from dashboard.core.api.errors import ProblemError
-from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.openapi import build_openapi_file_response
 from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["access"])
@@ -46,7 +46,7 @@ class AccessFilePlan(Schema):
     response={200: None},
     operation_id="export_access_file",
     summary="Export an access file",
-    openapi_extra={"responses": {200: {"description": "OK", **build_openapi_media_types({"text/yaml": "The file."})}}},
+    openapi_extra=build_openapi_file_response({"text/yaml": "The file."}),
 )
 def export_access_file(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return users, permissions and limits as YAML, without secrets. Requires the operator role on the broker."""

@@ -18,7 +18,7 @@ from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess
 from dashboard.alerts.actions import rules as acting
 from dashboard.core.api.errors import ProblemError
-from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.openapi import build_openapi_file_response
 from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["alerts"])
@@ -75,9 +75,7 @@ class RuleFileRules(Schema):
     response={200: None},
     operation_id="export_rule_file",
     summary="Export alert rules",
-    openapi_extra={
-        "responses": {200: {"description": "OK", **build_openapi_media_types({"text/yaml": "A list of rules."})}}
-    },
+    openapi_extra=build_openapi_file_response({"text/yaml": "A list of rules."}),
 )
 def export_rule_file(request: HttpRequest) -> HttpResponse:
     """Return the alert rules that you can see as a YAML file."""

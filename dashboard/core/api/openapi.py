@@ -16,6 +16,11 @@ def build_openapi_media_types(kinds: Mapping[str, str]) -> dict[str, Any]:
     return {"content": {kind: {"schema": {"type": "string", "description": says}} for kind, says in kinds.items()}}
 
 
+def build_openapi_file_response(kinds: Mapping[str, str]) -> dict[str, Any]:
+    """Build the `openapi_extra` of a route that returns only a file."""
+    return {"responses": {200: {"description": "OK", **build_openapi_media_types(kinds)}}}
+
+
 def build_openapi_error_response(status: int) -> dict[str, Any]:
     return {
         "description": DEFAULT_DETAILS[status],

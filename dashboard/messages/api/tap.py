@@ -17,7 +17,7 @@ from dashboard.accounts.api.streaming import build_streaming_response, reload_ri
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Permission
 from dashboard.core.api.errors import ProblemError
-from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.openapi import build_openapi_file_response
 from dashboard.core.api.quantities import accept_text
 from dashboard.core.api.schemas import StrictSchema, Text
 from dashboard.messages.actions.reveal import MAX_REASON, get_masked_or_unmasked_content_reader
@@ -75,7 +75,7 @@ def plan_tap(request: HttpRequest, broker_id: int, query: Query[TapQuery]) -> Ta
     _PATH,
     operation_id="run_tap",
     summary="Watch messages live",
-    openapi_extra={"responses": {200: {"description": "OK", **build_openapi_media_types(MEDIA_TYPES)}}},
+    openapi_extra=build_openapi_file_response(MEDIA_TYPES),
 )
 def run_tap(request: HttpRequest, broker_id: int, body: TapIn) -> StreamingHttpResponse:
     """Stream copies of messages as they are published. Requires the permission to peek.

@@ -12,7 +12,7 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.core.api.errors import ProblemError
-from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.openapi import build_openapi_file_response
 from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.teams.actions import apply_teams
 
@@ -41,9 +41,7 @@ class TeamFileChanges(Schema):
     response={200: None},
     operation_id="export_team_file",
     summary="Export teams",
-    openapi_extra={
-        "responses": {200: {"description": "OK", **build_openapi_media_types({"text/yaml": "A list of teams."})}}
-    },
+    openapi_extra=build_openapi_file_response({"text/yaml": "A list of teams."}),
 )
 def export_team_file(request: HttpRequest) -> HttpResponse:
     """Return all teams as a YAML file. Requires the administrator role on all brokers."""
