@@ -108,11 +108,9 @@ def get_problem_object_name(facts: BrokerFacts, problem: Problem) -> str:
         return build_node_name_shortener([fault.name, *(node.name for node in facts.nodes)])(fault.name)
     if fault.kind == Kind.BROKER:
         return problem.broker.name
-    return (
-        "(default exchange)"
-        if fault.kind == Kind.EXCHANGE and not fault.name
-        else formats.format_display_name(problem.subject)
-    )
+    if fault.kind == Kind.EXCHANGE and not fault.name:
+        return "(default exchange)"
+    return formats.format_display_name(problem.subject)
 
 
 def get_problem_object_url(problem: Problem, *, sees_nodes: bool = True) -> str:

@@ -123,11 +123,9 @@ def get_session_user(session_key: str | None) -> User | None:
     if SESSION_KEY not in session or has_expired(session):
         return None
     user = User.objects.filter(pk=session[SESSION_KEY], is_active=True, must_change_password=False).first()
-    return (
-        user
-        if user is not None and _is_session_valid_for_user(session, user) and not must_set_up_second_factor(user)
-        else None
-    )
+    if user is not None and _is_session_valid_for_user(session, user) and not must_set_up_second_factor(user):
+        return user
+    return None
 
 
 def delete_expired() -> None:

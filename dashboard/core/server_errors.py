@@ -20,11 +20,10 @@ def respond_to_server_error(request: HttpRequest) -> HttpResponse:
     """Django's `handler500`. It also gets the errors of middleware, which `process_exception` doesn't."""
     if not _is_database_outage(sys.exception()):
         return HttpResponse(render_to_string("500.html"), status=500)
-    advice = (
-        "Try again in a moment."
-        if request.method in {"GET", "HEAD"}
-        else "The request may have been carried out. Check the audit log before you try again."
-    )
+    if request.method in {"GET", "HEAD"}:
+        advice = "Try again in a moment."
+    else:
+        advice = "The request may have been carried out. Check the audit log before you try again."
     if is_api_path(request.path_info):
         return build_error_response(503, f"Warren's database is unavailable. {advice}", headers=_RETRY)
     return HttpResponse(render_to_string("500.html", {"outage_advice": advice}), status=503, headers=_RETRY)

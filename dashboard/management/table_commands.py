@@ -105,10 +105,9 @@ def get_broker_by_name(name: str) -> Broker:
     if broker is None:
         names = list(Broker.objects.order_by("name").values_list("name", flat=True)[: _MOST_NAMED + 1])
         more = ", …" if len(names) > _MOST_NAMED else ""
-        hint = (
-            f"Available brokers: {', '.join(names[:_MOST_NAMED])}{more}."
-            if names
-            else "No brokers have been added yet."
-        )
+        if names:
+            hint = f"Available brokers: {', '.join(names[:_MOST_NAMED])}{more}."
+        else:
+            hint = "No brokers have been added yet."
         raise CommandError(f"There is no broker named {name}. {hint}")
     return broker

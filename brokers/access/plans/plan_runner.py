@@ -203,11 +203,10 @@ def finish_plan(plan: Plan, lease: Lease, problem: str, close: Closer, *, closes
             plan.broker, records, plan=plan, passwords=[load_planned_change(row).key for row in passwords]
         )
     total, done = plan.steps.count(), plan.steps.filter(outcome=StepOutcome.DONE).count()
-    detail = (
-        f"{done:,} of {total:,} changes applied."
-        if done < total
-        else f"{format_count_with_noun(total, 'change')} applied."
-    )
+    if done < total:
+        detail = f"{done:,} of {total:,} changes applied."
+    else:
+        detail = f"{format_count_with_noun(total, 'change')} applied."
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
     applied = map(load_planned_change, plan.steps.filter(outcome=StepOutcome.DONE))
     check = check_connections(plan.broker, applied, close, lease.renew, closes_all=closes_all)

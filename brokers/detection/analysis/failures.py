@@ -62,11 +62,9 @@ def _find_loss(state: FailureState, seen: Outcomes, own: ExitSettings) -> tuple[
     if own.is_temporary or state is FailureState.REDELIVERY_LOOP:
         return None
     if state is FailureState.EXPIRING:
-        return (
-            (Reason.EXPIRED, float(np.nansum([seen.expired, seen.other])))
-            if is_known_route(own, Reason.EXPIRED)
-            else None
-        )
+        if is_known_route(own, Reason.EXPIRED):
+            return (Reason.EXPIRED, float(np.nansum([seen.expired, seen.other])))
+        return None
     lost = float(np.nansum([seen.rejected, seen.over_delivery_limit]))
     reason = Reason.DELIVERY_LIMIT if seen.over_delivery_limit > 0 else Reason.REJECTED
     is_mostly_lost = lost >= seen.failed / 2 if seen.failed else not (seen.error_queues or seen.retry_queues)

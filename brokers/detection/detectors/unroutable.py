@@ -323,11 +323,10 @@ def _explain(exchange: KnownObject, routing: Routing, deletion: Deletion) -> tup
     keep = "To keep unroutable messages, set an alternate exchange."
     if not routing.queues:
         return "No queue is bound to the exchange.", f"Bind a queue, or correct the publisher’s exchange name. {keep}"
-    keys = (
-        f"The bound routing keys are {quote_names(routing.keys)}."
-        if routing.keys[1:]
-        else f"The only bound routing key is {quote_names(routing.keys)}."
-    )
+    if routing.keys[1:]:
+        keys = f"The bound routing keys are {quote_names(routing.keys)}."
+    else:
+        keys = f"The only bound routing key is {quote_names(routing.keys)}."
     return (
         keys if routing.keys else "No binding matches their routing key or headers.",
         f"Correct the publisher’s routing key, or add the missing binding. {keep}",

@@ -97,11 +97,10 @@ def _convert_api_message(value: dict[str, Any]) -> RawMessage:
     if type(size) is not int:
         raise InvalidMessageError("payload_bytes must be a whole number.")
     if size != len(body):
-        cause = (
-            "It was truncated. Save the messages again without the truncate option."
-            if len(body) < size
-            else "The file may have been saved in the wrong encoding. Save the messages again with encoding=base64."
-        )
+        if len(body) < size:
+            cause = "It was truncated. Save the messages again without the truncate option."
+        else:
+            cause = "The file may have been saved in the wrong encoding. Save the messages again with encoding=base64."
         raise InvalidMessageError(
             f"The payload has {len(body):,} bytes, but payload_bytes is {size:,}. {cause} "
             "If you edited the payload, remove payload_bytes."

@@ -65,11 +65,9 @@ class StorageBlock(msgspec.Struct, frozen=True):
 
     def read_samples_for_object(self, name: str, row: int) -> Floats | float:
         """Return one object's samples, or a single float if they are all equal (NaN if all are unknown)."""
-        return (
-            self._decode_column(name, coding.decode_single_row, self.samples, row)
-            if self.has_column(name)
-            else math.nan
-        )
+        if self.has_column(name):
+            return self._decode_column(name, coding.decode_single_row, self.samples, row)
+        return math.nan
 
     def aggregate_column_per_object(self, name: str) -> coding.RowAggregates | None:
         """Return each object's minimum, maximum, sum, count and last value in a column, or None if it has no data."""

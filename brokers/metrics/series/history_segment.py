@@ -285,11 +285,9 @@ def build_raw_samples(kind: Kind, metric: str, polls: SampleTimes, values: Float
     if get_metric_type(kind, metric) is MetricType.COUNTER:
         return build_counter_samples(polls, values, presence)
     # Other metrics are read in every poll, so unknown values are not carried forward.
-    return (
-        build_samples_for_rarely_polled_gauge(polls, values, presence)
-        if metric in SELDOM
-        else build_gauge_samples(values)
-    )
+    if metric in SELDOM:
+        return build_samples_for_rarely_polled_gauge(polls, values, presence)
+    return build_gauge_samples(values)
 
 
 def build_snapshot_times(rows: Sequence[SnapshotRow]) -> SampleTimes:

@@ -119,11 +119,9 @@ class LatestSnapshot:
         """Return each object's latest counter value, or NaN if it is unknown."""
         table = self.table(kind)
         read = next((snapshot for snapshot in reversed(self.recent) if counter in snapshot.table(kind).columns), None)
-        return (
-            table.get_metric_values(counter)
-            if read is None
-            else get_metric_values_for_objects(read.table(kind), table.slots, counter)
-        )
+        if read is None:
+            return table.get_metric_values(counter)
+        return get_metric_values_for_objects(read.table(kind), table.slots, counter)
 
     def get_recent_message_counts(self, kind: Kind, span_ms: int) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
         """Return (timestamps, message counts) for every object over the last `span_ms` milliseconds.

@@ -94,11 +94,9 @@ def callback(request: HttpRequest) -> HttpResponse:
             return _refuse_sign_in(request, SsoError("Your session ended before the account was linked. Try again."))
     except SsoError as error:
         return _refuse_sign_in(request, error, next_url, profile)
-    return (
-        client.start_authorization(request, next_url, consent=True)
-        if needs_consent
-        else redirect(next_url or resolve_url(settings.LOGIN_REDIRECT_URL))
-    )
+    if needs_consent:
+        return client.start_authorization(request, next_url, consent=True)
+    return redirect(next_url or resolve_url(settings.LOGIN_REDIRECT_URL))
 
 
 def _finish_consent(request: HttpRequest, config: OidcConfig, state: dict[str, Any]) -> None:

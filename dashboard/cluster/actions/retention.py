@@ -38,11 +38,10 @@ def apply_retention_plan(actor: Actor, plan: RetentionPlan, confirmed: str) -> R
         },
     ) as done:
         set_retention(broker.pk, plan.retention)
-        done.detail = (
-            f"{formats.format_size(plan.deleted_bytes)} of history will be deleted within an hour."
-            if plan.deletes_history
-            else "No history will be deleted."
-        )
+        if plan.deletes_history:
+            done.detail = f"{formats.format_size(plan.deleted_bytes)} of history will be deleted within an hour."
+        else:
+            done.detail = "No history will be deleted."
     return plan.retention
 
 

@@ -122,11 +122,10 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
         preview = PreviewOut.from_preview(user, acting.preview_removal(user, broker))
         return Status(HTTPStatus.OK, Previewed(preview=preview))
     if query.name.strip() != broker.name.strip():
-        detail = (
-            "The name does not match the broker's name."
-            if query.name
-            else f"Send the broker's name: ?name={broker.name}"
-        )
+        if query.name:
+            detail = "The name does not match the broker's name."
+        else:
+            detail = f"Send the broker's name: ?name={broker.name}"
         raise ProblemError(422, f"{detail} Nothing was removed.", {"name": detail})
     try:
         acting.remove_broker(user, broker, query.to_consent())

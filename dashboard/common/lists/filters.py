@@ -93,8 +93,6 @@ def build_clear_filter_links(query: ListQuery, base: str) -> tuple[Link, ...]:
         if spec.clear and getattr(query, name):
             defaults = {key: getattr(usual, key) for key in filters if name in {key, filters[key].part_of}}
             links.append(Link(spec.clear, f"{base}{query.build_query_string(**defaults)}"))
-    return (
-        (*links, Link("Clear all filters", f"{base}{usual.build_query_string(vhost=query.vhost)}"))
-        if len(links) > 1
-        else tuple(links)
-    )
+    if len(links) > 1:
+        return (*links, Link("Clear all filters", f"{base}{usual.build_query_string(vhost=query.vhost)}"))
+    return tuple(links)

@@ -247,11 +247,9 @@ class BrokerQueues:
 
     def get_metric_column(self, name: str) -> Floats:
         """Return a metric's values for all queues in the table."""
-        return (
-            self.table.get_metric_values(name)
-            if self.snapshot is None
-            else get_metric_column(self.snapshot, Kind.QUEUE, name)
-        )
+        if self.snapshot is None:
+            return self.table.get_metric_values(name)
+        return get_metric_column(self.snapshot, Kind.QUEUE, name)
 
 
 # Metrics that are derived from recent trends. They are unknown if the broker's data is stale.

@@ -90,11 +90,9 @@ class VisibleQueue:
         """Return the current value of a metric, or NaN if it is unknown."""
         if self.facts.snapshot is None or self.gone_ms is not None or (self.is_purged and metric in _BACKLOG_METRICS):
             return math.nan
-        return (
-            math.nan
-            if self._snapshot_row_index is None
-            else get_metric_column(self.facts.snapshot, Kind.QUEUE, metric).item(self._snapshot_row_index)
-        )
+        if self._snapshot_row_index is None:
+            return math.nan
+        return get_metric_column(self.facts.snapshot, Kind.QUEUE, metric).item(self._snapshot_row_index)
 
     @cached_property
     def _snapshot_row_index(self) -> int | None:

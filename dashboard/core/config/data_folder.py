@@ -88,11 +88,10 @@ def describe_missing_database(arguments: Sequence[str], environment: Mapping[str
     has_url = environment.get("WARREN_DATABASE_URL") or environment.get("WARREN_DATABASE_URL_FILE")
     if has_url or {"-h", "--help"} & {*arguments} or (folder / DATABASE).is_file():
         return ""
-    named = (
-        "set by WARREN_DATA_DIR"
-        if environment.get("WARREN_DATA_DIR")
-        else "the default, because WARREN_DATA_DIR is not set"
-    )
+    if environment.get("WARREN_DATA_DIR"):
+        named = "set by WARREN_DATA_DIR"
+    else:
+        named = "the default, because WARREN_DATA_DIR is not set"
     candidates = [
         place for place in (get_default_data_dir(), get_default_data_dir() / "demo") if (place / DATABASE).is_file()
     ]

@@ -98,11 +98,9 @@ class EditMessageForm(PublishForm):
         def get_unmasked_value(name: str) -> str:
             return original[name] if self.get_raw_field_value(name) == shown[name] else self.get_raw_field_value(name)
 
-        return (
-            (get_unmasked_value("exchange"), get_unmasked_value("key"))
-            if self.to_exchange
-            else ("", get_unmasked_value("queue"))
-        )
+        if self.to_exchange:
+            return (get_unmasked_value("exchange"), get_unmasked_value("key"))
+        return ("", get_unmasked_value("queue"))
 
     def find_field_errors(self, changed: Mapping[str, str]) -> dict[str, str]:
         """Return validation errors by field name. Editing a masked value is an error."""

@@ -78,11 +78,9 @@ class PublishTargetForm(Form):
     @property
     def route(self) -> tuple[str, str]:
         """The exchange and routing key to publish to. If the target is a queue, this is ("", queue name)."""
-        return (
-            (self.get_raw_field_value("exchange"), self.get_raw_field_value("key"))
-            if self.to_exchange
-            else ("", self.get_raw_field_value("queue"))
-        )
+        if self.to_exchange:
+            return (self.get_raw_field_value("exchange"), self.get_raw_field_value("key"))
+        return ("", self.get_raw_field_value("queue"))
 
     @property
     def target_queue(self) -> str:

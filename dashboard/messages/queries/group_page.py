@@ -243,11 +243,9 @@ class DeadLetterGroupDetails:
 def split_field_into_label_and_source(name: str) -> tuple[str, str]:
     """The source is the part of the message that contains the field, such as the headers or the body."""
     source, _, label = name.partition(".")
-    return (
-        (formats.escape_bidi_controls(label), _FIELD_SOURCES[source])
-        if source in _FIELD_SOURCES
-        else (name, "Original" if name == "routing_key" else "Failure")
-    )
+    if source in _FIELD_SOURCES:
+        return (formats.escape_bidi_controls(label), _FIELD_SOURCES[source])
+    return (name, "Original" if name == "routing_key" else "Failure")
 
 
 def _describe_value_frequency(value: FieldValue) -> str:

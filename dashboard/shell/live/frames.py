@@ -80,11 +80,9 @@ def render_frame_values_as_html(frame: Frame, zone: dt.tzinfo) -> Frame:
 
 def build_full_or_incremental_frame(sub: str, seq: int, before: View | None, after: View, now_ms: int) -> Frame | None:
     """Return a frame with the changes since `before`, or None if there are none. Without `before`, it has all data."""
-    return (
-        build_full_state_frame(sub, seq, after, now_ms)
-        if before is None
-        else build_incremental_frame(sub, seq, before, after, now_ms)
-    )
+    if before is None:
+        return build_full_state_frame(sub, seq, after, now_ms)
+    return build_incremental_frame(sub, seq, before, after, now_ms)
 
 
 class FrameCache:

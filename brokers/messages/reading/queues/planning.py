@@ -332,11 +332,9 @@ def _find_reason_to_archive(facts: QueueProperties, limit: int) -> ArchiveReason
         if can_requeue_safely(facts.version, facts.queue_type, limit, facts.highest_count):
             return None
         return ArchiveReason.OVER_LIMIT if facts.highest_count > limit else ArchiveReason.NO_RETURNS_LEFT
-    return (
-        ArchiveReason.OVER_LIMIT
-        if get_requeue_rules(facts.version).carries_count and _can_arrivals_exceed_delivery_limit(facts.sources, limit)
-        else None
-    )
+    if get_requeue_rules(facts.version).carries_count and _can_arrivals_exceed_delivery_limit(facts.sources, limit):
+        return ArchiveReason.OVER_LIMIT
+    return None
 
 
 def _can_arrivals_exceed_delivery_limit(sources: tuple[DeadLetterSourceQueue, ...] | None, limit: int) -> bool:

@@ -34,11 +34,9 @@ class ReplayRow:
         if self.replay.spec.target is None:
             return ""
         total, sent = self.replay.job.counts.get("total"), formats.format_count(self.replay.get_message_count("sent"))
-        return (
-            f"{sent} of {formats.format_count(total)}"
-            if isinstance(total, int) and self.replay.spec.select.selects_all
-            else sent
-        )
+        if isinstance(total, int) and self.replay.spec.select.selects_all:
+            return f"{sent} of {formats.format_count(total)}"
+        return sent
 
     @property
     def key(self) -> str:

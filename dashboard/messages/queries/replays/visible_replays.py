@@ -77,11 +77,9 @@ class Replay:
     @property
     def stall_reason(self) -> str:
         """The reason that a running replay is stalled, or ""."""
-        return (
-            self._redact_status_message(load_state(self.job.progress).stall_reason)
-            if self.job.state == JobState.RUNNING
-            else ""
-        )
+        if self.job.state == JobState.RUNNING:
+            return self._redact_status_message(load_state(self.job.progress).stall_reason)
+        return ""
 
     @property
     def is_waiting_for_consumers(self) -> bool:
