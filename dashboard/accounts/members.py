@@ -205,11 +205,8 @@ def delete_user(user: User) -> None:
 
 def find_matching_vhosts(broker: Broker, pattern: str) -> tuple[list[str], int]:
     """Return the sorted names of the vhosts that match a pattern, and the broker's total number of vhosts."""
-    names = list(
-        BrokerObject.objects.filter(broker=broker, kind="vhost", gone_ms=None)
-        .order_by("name")
-        .values_list("name", flat=True)
-    )
+    vhost_objects = BrokerObject.objects.filter(broker=broker, kind="vhost", gone_ms=None)
+    names = list(vhost_objects.order_by("name").values_list("name", flat=True))
     return [name for name in names if matches_vhost_pattern(pattern, name)], len(names)
 
 

@@ -108,9 +108,8 @@ def _judge(problems: OpenProblems, wanted: ProblemFilter, scope: Scope) -> tuple
     if any(one.status is ProblemStatus.SUPPRESSED for one in problems.inactive):
         return Cell("Affected", state="warning"), "The cause is listed under Problems."
     is_general = wanted.area == "cluster" or not all(facts.sees_all_vhosts for facts in problems.facts)
-    return Cell("Healthy", state="ok"), describe_empty_problem_list(
-        problems.facts
-    ) if is_general else "No open problems."
+    empty_text = describe_empty_problem_list(problems.facts) if is_general else "No open problems."
+    return Cell("Healthy", state="ok"), empty_text
 
 
 def _explain_doubt(problems: OpenProblems, wanted: ProblemFilter, scope: Scope) -> str:

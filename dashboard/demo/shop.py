@@ -76,11 +76,10 @@ def run(folder: Path) -> int:
     while not over.wait(1):
         if connected != bool(_connected):
             connected = bool(_connected)
-            _print_line(
-                "The demo shop reconnected."
-                if connected
-                else "The demo shop lost its RabbitMQ connection. Reconnecting."
-            )
+            if connected:
+                _print_line("The demo shop reconnected.")
+            else:
+                _print_line("The demo shop lost its RabbitMQ connection. Reconnecting.")
         if not connected and _has_lost_topology(broker):
             _declare_topology_when_ready(folder, over)
     # Give the clients a moment to close their connections cleanly.

@@ -45,11 +45,8 @@ def user_list(request: HttpRequest) -> HttpResponse:
     """List the members and their roles. The `q` query parameter filters them by name."""
     search, sort = request.GET.get("q", ""), request.GET.get("sort", "name")
     sort = sort if sort in SORTS else "name"
-    rows = (
-        members.list_users_with_second_factor_status()
-        .annotate(token_count=Count("api_tokens"))
-        .order_by(SORTS[sort], "id")
-    )
+    all_users = members.list_users_with_second_factor_status()
+    rows = all_users.annotate(token_count=Count("api_tokens")).order_by(SORTS[sort], "id")
     if search:
         rows = rows.filter(username__icontains=remove_nul_characters(search))
     ordered = Grant.objects.select_related("broker", "team").order_by("broker__name", "vhost_pattern")
@@ -227,11 +224,8 @@ def _apply_member_change(request: HttpRequest, person: User, change: Callable[[]
 def _render_member_page(
     request: HttpRequest, person: User, form: GrantForm | None = None, problem: str = "", status: int = 200
 ) -> HttpResponse:
-    grants = (
-        Grant.objects.filter(user=person)
-        .select_related("broker", "team")
-        .order_by("broker__name", "vhost_pattern", "id")
-    )
+    own_grants = Grant.objects.filter(user=person).select_related("broker", "team")
+    grants = own_grants.order_by("broker__name", "vhost_pattern", "id")
     context = {
         "person": person,
         "grants": [

@@ -49,11 +49,9 @@ def _audit_rule_action(
             intent=intent,
         ) as done:
             if stored is not None and not access.may_edit(stored):
-                raise _ForbiddenError(
-                    access.describe_missing_role_for_rule(Role.OPERATOR)
-                    if stored.self_service
-                    else "Editing this rule requires the administrator role on all brokers."
-                )
+                if stored.self_service:
+                    raise _ForbiddenError(access.describe_missing_role_for_rule(Role.OPERATOR))
+                raise _ForbiddenError("Editing this rule requires the administrator role on all brokers.")
             if draft is not None and not access.has_role_on_rule(Role.OPERATOR, draft):
                 raise _ForbiddenError(access.describe_missing_role_for_rule(Role.OPERATOR))
             yield done

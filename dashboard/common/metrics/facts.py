@@ -94,11 +94,8 @@ def list_broker_states(
 ) -> list[VisibleBrokerState]:
     """Return the current state of the brokers that the user can see, sorted by name."""
     ids = None if broker_ids is None else tuple(broker_ids)
-    return list(
-        run_query_once_per_batch(
-            ("facts", rights.scopes, now_ms, ids), lambda: _load_broker_states(rights, now_ms, ids)
-        )
-    )
+    query_key = ("facts", rights.scopes, now_ms, ids)
+    return list(run_query_once_per_batch(query_key, lambda: _load_broker_states(rights, now_ms, ids)))
 
 
 def get_brokers(broker_ids: Collection[int]) -> dict[int, Broker]:

@@ -309,12 +309,8 @@ def changes(hours: Hours = 24) -> str:
     """List recent changes made through Warren, newest first. Omits sign-ins and peeks."""
     asker = CALLER.get()
     since = clock.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))
-    rows = (
-        audit_queries.get_visible_entries(asker.rights)
-        .filter(at__gte=since)
-        .exclude(audit_queries.NO_CHANGE)
-        .order_by("-pk")
-    )
+    recent_entries = audit_queries.get_visible_entries(asker.rights).filter(at__gte=since)
+    rows = recent_entries.exclude(audit_queries.NO_CHANGE).order_by("-pk")
     lines = [f"Changes: {rows.count()}."]
     if not _has_role_in_every_granted_scope(asker.rights, Role.ADMINISTRATOR):
         lines.append("Changes by other users are listed only where you have the administrator role.")

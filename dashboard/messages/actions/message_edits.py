@@ -30,11 +30,10 @@ def apply_body_edit(original: str, edited: str) -> str:
     for before, line in _pair_new_items_with_old_indexes(
         [normalize_newlines_and_nul_characters(line) for line in old], new
     ):
-        result.append(
-            line.replace("\n", default_ending)
-            if before is None
-            else _apply_line_edit(old[before], line, default_ending)
-        )
+        if before is None:
+            result.append(line.replace("\n", default_ending))
+        else:
+            result.append(_apply_line_edit(old[before], line, default_ending))
     return "".join(result)
 
 

@@ -89,12 +89,10 @@ def add_group_note(request: HttpRequest, broker_id: int) -> HttpResponse:
 def silence_or_unsilence_group(request: HttpRequest, broker_id: int) -> HttpResponse:
     group = _get_group_or_404(request, broker_id)
     acting.set_group_silenced(get_request_actor(request), group, silenced=request.POST.get("silenced") == "1")
-    messages.success(
-        request,
-        "Silenced the group. It is now listed last and sends no notifications."
-        if group.silenced
-        else "Unsilenced the group.",
-    )
+    if group.silenced:
+        messages.success(request, "Silenced the group. It is now listed last and sends no notifications.")
+    else:
+        messages.success(request, "Unsilenced the group.")
     return redirect(_build_group_url(group, is_archive=is_archive_requested(request.GET)))
 
 

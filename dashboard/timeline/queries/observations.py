@@ -47,11 +47,8 @@ def read_observed_changes(selection: EventSelection) -> Iterator[Event]:
     changes = list(rows.order_by(*selection.get_ordering("at_ms"))[: selection.limit])
     if not changes:
         return
-    affected = (
-        AffectedObject.objects.filter(change__in=changes)
-        .exclude(action="queue.delete", kind="exchange")
-        .values("change")
-    )
+    affected_objects = AffectedObject.objects.filter(change__in=changes)
+    affected = affected_objects.exclude(action="queue.delete", kind="exchange").values("change")
     names = dict(affected.annotate(count=Count("pk"), first=Min("name")).filter(count=1).values_list("change", "first"))
     for change in changes:
         label, icon = get_label_and_icon(change.action)
