@@ -23,7 +23,6 @@ from benchmarks.support.baseline import (
 )
 from brokers.rabbitmq.prometheus import exposition
 from brokers.rabbitmq.prometheus.incremental_parser import IncrementalParser
-from brokers.registry.settings import BrokerInput
 from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode
 
 _BUSY_SHARES = (0.01, 0.1, 0.5)
@@ -89,6 +88,7 @@ def _measure_polls(folder: str, queues: int, polls: int, is_plain: bool) -> list
     from brokers.polling import claims, poll
     from brokers.polling.models import PollState
     from brokers.registry import services
+    from brokers.registry.settings import BrokerInput
 
     try:
         from tests.support.warren.polls import fetch_and_store
