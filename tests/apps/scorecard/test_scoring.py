@@ -22,6 +22,7 @@ def notify(workload, delay_s, line="Stalled", **fields):
         "severity": "warning",
         "status": "firing",
         "title": "Warning",
+        "rule": line,
         "text": "Restart stalled consumers.",
         "objects": objects,
     }
