@@ -24,7 +24,6 @@ import django
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.registry.settings import BrokerInput
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.installs.downloads import UNAVAILABLE
 from tests.support.rabbitmq.brokers import get_test_broker, list_broker_versions
@@ -170,6 +169,7 @@ def _simulate_traffic(cluster: SimulatedCluster, stopped: threading.Event) -> No
 def _register_brokers(found: list[tuple[str, str, str]]) -> list[int]:
     from brokers.registry import services
     from brokers.registry.models import Broker
+    from brokers.registry.settings import BrokerInput
 
     made = []
     for number, (url, user, password) in enumerate(found):
