@@ -26,8 +26,8 @@ def query(path: Path, sql: str) -> list[tuple[object, ...]]:
         return database.execute(sql).fetchall()
 
 
-def has_keys_tables(path: Path) -> bool:
-    return bool(query(path, "SELECT 1 FROM django_migrations WHERE app = 'keys'"))
+def has_begun_upgrade(path: Path) -> bool:
+    return bool(query(path, "SELECT 1 FROM django_migrations WHERE name = '0007_drop_stored_selections'"))
 
 
 def test_no_process_uses_a_newer_database(given: dict[str, str], tmp_path: Path) -> None:
@@ -38,14 +38,14 @@ def test_no_process_uses_a_newer_database(given: dict[str, str], tmp_path: Path)
 
 
 def prepare_until_obstacle(settings: dict[str, str], database: Path, *, makes_progress: bool) -> None:
-    """The `keys` app is migrated before `teams`. The obstacle stops one of the two."""
-    obstacle, columns = "TABLE keys_requiredkey", "(obstacle text)"
+    """The `teams` app is migrated before `keys`. The obstacle stops one of the two."""
+    obstacle, columns = "INDEX obstacle", "ON teams_team (stored_selections)"
     if makes_progress:
-        obstacle, columns = "INDEX obstacle", "ON teams_team (stored_selections)"
+        obstacle, columns = "TABLE keys_requiredkey", "(obstacle text)"
     query(database, f"CREATE {obstacle} {columns}")
     manage(settings, "prepare", status=1)
     query(database, f"DROP {obstacle}")
-    assert has_keys_tables(database) == makes_progress
+    assert has_begun_upgrade(database) == makes_progress
 
 
 @pytest.fixture
@@ -61,7 +61,7 @@ def test_copy_is_from_before_the_first_attempt(given: dict[str, str], database: 
     prepare_until_obstacle(given, database, makes_progress=True)
     copy = database.with_name("warren.sqlite3.before-upgrade")
     assert str(copy) in manage(given, "prepare")
-    assert not has_keys_tables(copy)
+    assert not has_begun_upgrade(copy)
     assert copy.stat().st_mode & 0o777 == 0o600
     assert list(database.parent.glob("warren.sqlite3.*")) == [copy]
 
@@ -85,7 +85,7 @@ def test_copy_of_a_finished_upgrade_is_not_reused(given: dict[str, str], databas
     database.with_name("warren.sqlite3.upgrading-range").write_text(f"100 {applied}")
     database.with_name("warren.sqlite3.upgrading").write_text("stale")
     manage(given, "prepare")
-    assert not has_keys_tables(database.with_name("warren.sqlite3.before-upgrade"))
+    assert not has_begun_upgrade(database.with_name("warren.sqlite3.before-upgrade"))
 
 
 def test_copy_is_deleted_after_30_days(tmp_path: Path, clock, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -101,4 +101,4 @@ def test_copy_is_deleted_after_30_days(tmp_path: Path, clock, monkeypatch: pytes
 
 def test_helm_hook_never_migrates(given: dict[str, str], database: Path) -> None:
     assert "keys are valid" in manage(given, "prepare", "--skip-migration")
-    assert not has_keys_tables(database)
+    assert not has_begun_upgrade(database)
